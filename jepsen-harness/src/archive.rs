@@ -1,5 +1,5 @@
-//! Where runs are kept, so that they can be looked at, listed and repeated: `run-1`, `run-2` and so on
-//! below one directory, with `latest` beside them.
+//! Stores runs so that they can be inspected, listed and repeated. The runs are subdirectories
+//! named `run-1`, `run-2` and so on, and the link `latest` points to the newest.
 
 use std::fs;
 use std::io;
@@ -9,34 +9,34 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-/// What is kept of a run beside its history: enough to do it again.
+/// The metadata that is stored with a run's history, which is enough to repeat the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// The version of this file.
+    /// The version of this file format.
     pub version: u32,
     /// The version of the harness.
     pub harness: String,
     /// The arguments of `jepsen`, except `--out`.
     pub arguments: Vec<String>,
-    /// What it came to; nothing while it runs, and if it was interrupted.
+    /// The run's verdict, or `None` if it is still running or was interrupted.
     #[serde(default)]
     pub verdict: Option<String>,
 }
 
-/// The file of a record.
+/// The name of a record's file.
 const RECORD: &str = "run.json";
 const PREFIX: &str = "run-";
 const LATEST: &str = "latest";
 
 impl Record {
-    /// A run that begins.
+    /// Creates the record of a run that is starting.
     #[must_use]
     pub fn new(arguments: Vec<String>) -> Self {
         let harness = env!("CARGO_PKG_VERSION").to_owned();
         Self { version: 1, harness, arguments, verdict: None }
     }
 
-    /// Writes it into the directory of its run.
+    /// Writes the record into its run's directory.
     ///
     /// # Errors
     ///
@@ -47,11 +47,11 @@ impl Record {
         fs::write(&file, text + "\n").with_context(|| format!("cannot write {}", file.display()))
     }
 
-    /// Reads that of a run.
+    /// Reads the record from a run's directory.
     ///
     /// # Errors
     ///
-    /// If there is none, or it is of a later version.
+    /// If the directory has no valid record, or the record has an unsupported version.
     pub fn read(directory: &Path) -> Result<Self> {
         let file = directory.join(RECORD);
         let name = || format!("{} is not a recorded run", file.display());
@@ -67,17 +67,17 @@ impl Record {
 pub struct Archive(PathBuf);
 
 impl Archive {
-    /// The runs below this directory, which need not exist.
+    /// Opens the archive in `directory`, which need not exist yet.
     #[must_use]
     pub fn new(directory: PathBuf) -> Self {
         Self(directory)
     }
 
-    /// Makes the directory of the next run, and lets `latest` lead there.
+    /// Creates the directory for the next run, and points the `latest` link at it.
     ///
     /// # Errors
     ///
-    /// If it cannot be made.
+    /// If the directory or the link cannot be created.
     pub fn begin(&self) -> io::Result<PathBuf> {
         fs::create_dir_all(&self.0)?;
         let mut number = self.numbers().last().map_or(1, |last| last + 1);
@@ -98,13 +98,13 @@ impl Archive {
         }
     }
 
-    /// The directory of the run of this number.
+    /// Returns the directory of the run with this number.
     #[must_use]
     pub fn directory(&self, number: u64) -> PathBuf {
         self.0.join(format!("{PREFIX}{number}"))
     }
 
-    /// Every run, oldest first, with what is known of it.
+    /// Returns the number and record of every run, oldest first.
     #[must_use]
     pub fn runs(&self) -> Vec<(u64, Record)> {
         let read = |number| Some((number, Record::read(&self.directory(number)).ok()?));
@@ -136,7 +136,8 @@ pub(crate) fn write_settings<'a>(
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Removes what the nodes of a run wrote to their disks: of no use where nothing went wrong.
+/// Removes the nodes' data directories and flight recordings, which are not needed after a run that
+/// found no problem.
 ///
 /// # Errors
 ///

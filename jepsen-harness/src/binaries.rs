@@ -1,5 +1,5 @@
-//! Finds the other programs that a run needs. In a checkout cargo builds them; an installed program
-//! looks in its own directory.
+//! Finds the other programs that a run needs. In a checkout, cargo builds them. An installed
+//! program looks for them in its own directory.
 
 use std::env;
 use std::ffi::OsStr;
@@ -12,28 +12,30 @@ use serde::Deserialize;
 /// A program of this workspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Program {
-    /// The package that builds it.
+    /// The package that builds the program.
     pub package: &'static str,
-    /// Its file name.
+    /// The program's file name.
     pub name: &'static str,
 }
 
-/// The node.
+/// The database server.
 pub const SERVER: Program = Program { package: "ringleader", name: "ringleader" };
 /// The model checker.
 pub const MODEL: Program = Program { package: "ringleader-checker", name: "model" };
 
-/// Where each of these programs is, in the same order.
+/// Returns the path of each of these programs, in the same order.
 ///
 /// # Errors
 ///
-/// If cargo cannot build them, or, without cargo, if one is not beside this program.
+/// If cargo cannot build the programs or, without cargo, if one is missing from this program's
+/// directory.
 pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
     let installed = || -> Result<Vec<_>> { programs.iter().map(|it| neighbour(it.name)).collect() };
     if let Some(command) = build_in_checkout(programs) {
         return build(command, programs);
     }
-    // Another project's cargo may run a test or a task that calls this code, and may have the packages as dependencies.
+    // Fall back to cargo, because this code may be called from a test or task of another project
+    // that has these packages as dependencies.
     installed().or_else(|missing| {
         let mut command = cargo_build().ok_or(missing)?;
         command.arg("--release");
@@ -42,8 +44,8 @@ pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
     })
 }
 
-/// Returns the command that builds these programs as part of the build that this program came from. Returns `None`
-/// unless cargo started this program from Ringleader's workspace.
+/// Returns a command that builds these programs with the same profile and features as this program.
+/// Returns `None` unless cargo started this program from Ringleader's workspace.
 #[doc(hidden)]
 #[must_use]
 pub fn build_in_checkout(programs: &[Program]) -> Option<Command> {
@@ -63,13 +65,14 @@ fn profile_of(program: &Path) -> &OsStr {
     directory.filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"))
 }
 
-/// Whether cargo started this program from Ringleader's workspace.
+/// Returns whether cargo started this program from Ringleader's workspace.
 fn is_run_from_checkout() -> bool {
     let is_ours = env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
     is_ours && env::var_os("CARGO").is_some()
 }
 
-/// The command that starts a program for this user: its cargo alias in a checkout, otherwise its name.
+/// Returns the command that the user types to start a program: its cargo alias in a checkout, and
+/// otherwise its name.
 #[must_use]
 pub fn invocation(name: &str) -> String {
     if is_run_from_checkout() { format!("cargo {name}") } else { name.to_owned() }
@@ -106,14 +109,15 @@ fn build(mut cargo: Command, programs: &[Program]) -> Result<Vec<PathBuf>> {
     programs.iter().map(path).collect()
 }
 
-/// Whether cargo set this variable to tell the package that it runs about itself. Some build scripts
-/// (that of *ring*) run again when it changes, and everything above them is compiled once more.
+/// Returns whether this is one of the variables that cargo sets to describe the package that it
+/// runs. Such variables must not reach a nested build. Some build scripts, such as that of *ring*,
+/// rerun when they change, and everything that depends on those crates is then recompiled.
 fn is_of_a_package(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
 }
 
-/// A message of cargo; of the many kinds only artifacts with an executable matter.
+/// One of cargo's JSON messages. Only artifact messages with an executable are used.
 #[derive(Deserialize)]
 struct Message {
     executable: Option<PathBuf>,
@@ -133,7 +137,7 @@ fn executable(messages: &str, name: &str) -> Option<PathBuf> {
         .find_map(|message| message.executable)
 }
 
-/// The program of this name in the same directory as this one.
+/// Returns the path of the named program in this program's directory.
 fn neighbour(name: &str) -> Result<PathBuf> {
     let this = env::current_exe().context("cannot find out where this program is")?;
     let path = this.with_file_name(name);
@@ -146,8 +150,9 @@ fn neighbour(name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Where results go by default: `target/<name>` of the build this program comes from
-/// (it runs as `target/debug/verify`), else `<name>` in the current directory.
+/// Returns the default directory for results. If this program runs from a cargo build directory,
+/// such as `target/debug/verify`, that is `target/<name>`. Otherwise it is `<name>` in the current
+/// directory.
 #[must_use]
 pub fn results_directory(name: &str) -> PathBuf {
     let profile = env::current_exe().ok().and_then(|this| this.parent().map(Path::to_owned));

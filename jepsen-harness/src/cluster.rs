@@ -24,20 +24,21 @@ use node::Node;
 /// How many nodes a cluster has: one replication group of three.
 pub const NODES: usize = 3;
 
-/// How many nodes a cluster with partitions has. The first [`NODES`] begin with the home groups.
+/// The number of nodes in a cluster with partitions. The first [`NODES`] of them are the initial
+/// members of the home groups.
 pub(crate) const NODES_WITH_PARTITIONS: usize = 5;
 
-/// The zones into which those nodes are put in turn.
+/// The zones to which the nodes of a cluster with partitions are assigned in turn.
 pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// How many stand-alone routers such a cluster has.
+/// The number of standalone routers in a cluster with partitions.
 const ROUTERS: usize = 2;
 
-/// How long a leader may take to appear once nothing is broken. Elections take a few timeouts of
-/// 300 ms; the rest is for a loaded machine.
+/// The maximum time for a leader to appear after all faults are healed. An election takes a few
+/// timeouts of 300 ms, and the rest is a margin for a loaded machine.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
-/// The program given as a node does not start as one.
+/// The error for a server program that fails to start as a node.
 #[derive(Debug)]
 pub struct NotANode(PathBuf);
 
@@ -50,9 +51,9 @@ impl fmt::Display for NotANode {
 /// How clients reach the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Over connections of their own.
+    /// Clients connect directly to the nodes.
     Direct,
-    /// Through links that can be broken as well.
+    /// Clients connect through proxy links, which faults can break.
     Links,
 }
 
@@ -65,67 +66,72 @@ pub enum Make {
     Etcd,
 }
 
-/// What the nodes are connected by.
+/// The network that connects the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
     /// The loopback interface of this machine.
     Loopback,
-    /// A network namespace for each, with an address of its own and a plug: needs root.
+    /// A separate network namespace for each node, with its own address and an interface that can
+    /// be taken down. Requires root.
     Namespaces,
 }
 
-/// What a cluster is made of.
+/// The configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// What the nodes are connected by.
+    /// The network that connects the nodes.
     pub network: Network,
     /// The system that the nodes run.
     pub make: Make,
-    /// The program of the node.
+    /// The path of the server program.
     pub server: PathBuf,
-    /// Where everything that the nodes write goes.
+    /// The directory for all of the nodes' files.
     pub directory: PathBuf,
     /// How clients reach the nodes.
     pub access: Access,
     /// Whether nodes accept injected clock and disk faults.
     pub injection: Injection,
-    /// How a leader makes sure of itself before a strong read.
+    /// How a leader confirms its leadership before a strong read.
     pub reads: Reads,
 }
 
 /// Whether nodes accept injected faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Injection {
-    /// They are started as in production.
+    /// Nodes are started as in production.
     Off,
-    /// Each is started with a file that says which faults it has: at first none.
+    /// Each node is started with a file that lists its injected faults. The file initially lists
+    /// none.
     On,
 }
 
-/// How a leader makes sure of itself before a strong read.
+/// How a leader confirms its leadership before a strong read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// By its lease, which rests on the rates of clocks.
+    /// The leader relies on its lease, which assumes bounded clock rates.
     Lease,
-    /// By asking a majority each time.
+    /// The leader checks with a majority for each read.
     ReadIndex,
 }
 
 /// A running cluster. Dropping it kills its processes.
 pub struct Cluster {
     nodes: Vec<Node>,
-    /// Clients use them as they use nodes. Only a cluster with partitions has any.
+    /// The standalone routers, which clients use in the same way as nodes. Only a cluster with
+    /// partitions has any.
     routers: Vec<Node>,
-    /// What a node that joins is started with, in a cluster with partitions.
+    /// The setup and extra settings for starting a node that joins later. Set only in a cluster
+    /// with partitions.
     joining: Option<(Setup, String)>,
     links: Links,
-    /// Which process is which node, for links that have to know.
+    /// The process id of each node, for links that identify the dialing node by its process.
     dialers: Dialers,
-    /// Between clients and nodes.
+    /// The links between clients and nodes, if clients do not connect directly.
     client_links: Option<Links>,
     /// External servers. If there are any, the harness starts no nodes.
     foreign: Vec<SocketAddr>,
-    /// Last: they go when the nodes have gone.
+    /// The network namespaces. This field is last, so that they are removed after the nodes are
+    /// killed.
     namespaces: Option<Namespaces>,
 }
 
@@ -139,9 +145,10 @@ impl Cluster {
         Self::start_with(setup, "", NODES, false).await
     }
 
-    /// As [`Self::start`], with further lines of TOML in each node's configuration. More than [`NODES`]
-    /// nodes make a cluster with partitions: it has zones and routers. With `ids_change`, links also carry the
-    /// traffic of nodes that come back with a new id.
+    /// Like [`Self::start`], but starts `count` nodes and adds the TOML lines in `settings` to each
+    /// node's configuration. A cluster of more than [`NODES`] nodes has partitions, zones and
+    /// routers. If `ids_change` is set, the links also carry the traffic of nodes that come back
+    /// with a new id.
     pub(crate) async fn start_with(
         setup: &Setup,
         settings: &str,
@@ -214,11 +221,11 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// External servers. They support only client-side network faults.
+    /// Attaches to external servers, which support only client-side network faults.
     ///
     /// # Errors
     ///
-    /// If no port can be had for that way.
+    /// If no port is available for the client links.
     pub async fn attach(endpoints: &[SocketAddr], access: Access) -> Result<Self> {
         let links = Links::open(&[]).await?;
         let client_links = client_links(access, endpoints).await?;
@@ -235,11 +242,11 @@ impl Cluster {
         })
     }
 
-    /// Starts every node that does not run, all at once, and waits until each is ready.
+    /// Starts all nodes that are not running at once, and waits until each is ready.
     ///
     /// # Errors
     ///
-    /// If one does not become ready.
+    /// If a node does not become ready.
     pub async fn start_stopped(&mut self) -> Result<()> {
         for (node, dialer) in self.nodes.iter_mut().zip(self.dialers.iter()) {
             if !node.runs() {
@@ -260,12 +267,12 @@ impl Cluster {
         self.joining.is_some()
     }
 
-    /// Where the nodes themselves listen for clients.
+    /// Returns the nodes' own API addresses, bypassing any client links.
     pub(crate) fn node_apis(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(Node::api).collect()
     }
 
-    /// Kills the routers. Returns their numbers, and how many still answer.
+    /// Kills the routers. Returns their indexes, and how many of them still answer.
     pub(crate) async fn kill_routers(&mut self) -> Result<(Vec<usize>, usize)> {
         anyhow::ensure!(!self.routers.is_empty(), "a cluster in network namespaces has no routers");
         let mut answering = 0;
@@ -277,7 +284,8 @@ impl Cluster {
         Ok(((0..self.routers.len()).collect(), answering))
     }
 
-    /// Starts a node that joins the cluster. Its traffic passes no link, and the caller stops it.
+    /// Starts a node that joins the cluster. Its traffic does not go through any link, and the
+    /// caller must stop it.
     pub(crate) async fn join(&mut self) -> Result<Node> {
         let (setup, settings) = self.joining.as_ref().context("the cluster has no partitions")?;
         let (addresses, seed) = (ports::free(2)?, self.nodes[0].api());
@@ -285,7 +293,8 @@ impl Cluster {
             (setup.directory.join("joined.toml"), setup.directory.join("data-joined"));
         let data_dir = toml::Value::from(data.to_string_lossy().into_owned());
         let lease = setup.reads == Reads::Lease;
-        // It is alone in its zone, so it takes replicas from nodes of every other.
+        // The new node is alone in its zone, so it takes over replicas from nodes in every other
+        // zone.
         let own =
             format!("join = \"{seed}\"\nzone = \"d\"\nlease = {lease}\ndata_dir = {data_dir}");
         std::fs::write(&config, format!("{own}\npeer_address = \"{}\"\n{settings}", addresses[1]))?;
@@ -299,7 +308,8 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Where clients connect: by node, and then the routers.
+    /// Returns the addresses to which clients connect: first the nodes in order, and then the
+    /// routers.
     #[must_use]
     pub fn apis(&self) -> Vec<SocketAddr> {
         let link = |id| self.client_links.as_ref().and_then(|links| links.get(id, id));
@@ -309,13 +319,13 @@ impl Cluster {
         nodes.chain(self.routers.iter().map(Node::api)).collect()
     }
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.nodes.len() + self.foreign.len()
     }
 
-    /// One node.
+    /// Returns the node at index `id`.
     ///
     /// # Panics
     ///
@@ -324,23 +334,23 @@ impl Cluster {
         &mut self.nodes[id]
     }
 
-    /// The network between the nodes.
+    /// Returns the links between the nodes.
     #[must_use]
     pub fn links(&self) -> &Links {
         &self.links
     }
 
-    /// The network between the clients and the nodes, if it goes through links.
+    /// Returns the links between the clients and the nodes, if clients connect through links.
     #[must_use]
     pub fn client_links(&self) -> Option<&Links> {
         self.client_links.as_ref()
     }
 
-    /// Pulls the plug of a node, or puts it back.
+    /// Brings a node's network interface up if `is_in` is true, and otherwise takes it down.
     ///
     /// # Errors
     ///
-    /// If the nodes have no network of their own.
+    /// If the nodes do not run in network namespaces.
     pub fn plug(&self, node: usize, is_in: bool) -> Result<()> {
         self.namespaces
             .as_ref()
@@ -354,7 +364,7 @@ impl Cluster {
         self.client_links.iter().for_each(Links::heal);
     }
 
-    /// What every node says of itself; `None` where one does not answer.
+    /// Returns each node's status, or `None` for a node that does not answer.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
         let mut statuses = Vec::new();
         for node in &self.nodes {
@@ -363,11 +373,11 @@ impl Cluster {
         statuses
     }
 
-    /// Waits until a majority agrees on a leader that says so itself, and returns it.
+    /// Waits until a node claims to be leader and a majority agrees, and returns that node's index.
     ///
     /// # Errors
     ///
-    /// If there is none within `time_limit`.
+    /// If no such leader appears within `time_limit`.
     pub async fn leader(&self, time_limit: Duration) -> Result<usize> {
         self.agreed(time_limit, NODES / 2 + 1).await
     }
@@ -376,7 +386,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If they do not within `time_limit`.
+    /// If they do not agree within `time_limit`.
     pub async fn settled(&self, time_limit: Duration) -> Result<usize> {
         self.agreed(time_limit, NODES).await
     }
@@ -403,12 +413,13 @@ impl Cluster {
         }
     }
 
-    /// The nodes that exited by themselves, with their exit status.
+    /// Describes each node that has exited on its own, with its exit status.
     pub fn unexpected_exits(&mut self) -> Vec<String> {
         self.nodes.iter_mut().chain(&mut self.routers).filter_map(Node::deserted).collect()
     }
 
-    /// The nodes on which a replica has halted. Such a node keeps running, and a restart hides the halt.
+    /// Describes each node on which a replica has halted, according to its log. Such a node keeps
+    /// running, and a restart would hide the halt.
     pub(crate) fn halts(&self) -> impl Iterator<Item = String> {
         self.nodes.iter().filter_map(Node::first_halt)
     }
@@ -419,17 +430,17 @@ impl Cluster {
         self.unexpected_exits()
     }
 
-    /// The files in which the nodes' logs are.
+    /// Returns the paths of the nodes' log files.
     #[must_use]
     pub fn logs(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(|node| node.log().to_owned()).collect()
     }
 
-    /// Asks every node to stop and waits for it; says which did not end with exit code 0.
+    /// Asks every node to stop, and waits for all of them to exit.
     ///
     /// # Errors
     ///
-    /// If a node had to be killed or ended badly.
+    /// If a node had to be killed or did not exit with code 0. The error names the node.
     pub async fn stop(mut self) -> Result<()> {
         self.nodes.append(&mut self.routers);
         for node in &mut self.nodes {
@@ -452,8 +463,9 @@ async fn client_links(access: Access, apis: &[SocketAddr]) -> Result<Option<Link
     }
 }
 
-/// The position of the leader of the highest term in sight, if it claims so itself and `voices` nodes, itself
-/// included, name it in that same term.
+/// Returns the index of the leader of the highest term in `statuses`. The node must claim to be
+/// leader itself, and at least `voices` nodes, including that node, must name it as leader in the
+/// same term.
 fn leader_by(statuses: &[Option<Status>], voices: usize) -> Option<usize> {
     let term = statuses.iter().flatten().map(|status| status.term).max()?;
     let of_term = |status: &&Status| status.term == term;

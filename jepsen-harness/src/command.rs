@@ -1,4 +1,5 @@
-//! What `jepsen` and `verify` share: argument checks, exit codes, completions and signal handling.
+//! Code that `jepsen` and `verify` share: argument checks, exit codes, completions and signal
+//! handling.
 
 use std::env;
 use std::fs;
@@ -14,11 +15,11 @@ use crate::binaries::{Program, SERVER, find};
 use crate::output;
 use crate::verdict::Verdict;
 
-/// Exit code of unusable arguments.
+/// The exit code for invalid arguments.
 pub const UNUSABLE: u8 = 2;
-/// Exit code of a run that says nothing.
+/// The exit code for an inconclusive run.
 pub const VOID: u8 = 3;
-/// Exit code of a build that failed, or of a bug of ours.
+/// The exit code for a failed build or a bug in the harness.
 pub const BROKEN: u8 = 101;
 
 /// The error and the exit code of a program that ends before its verdict.
@@ -30,19 +31,20 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Makes an error one with this exit code.
+    /// Returns a function that wraps an error in a `Failure` with this exit code.
     pub fn with(code: u8) -> impl FnOnce(anyhow::Error) -> Self {
         move |error| Self { code, error }
     }
 
-    /// Unusable arguments: which, and why.
+    /// Creates the failure for invalid arguments. `text` says which arguments are wrong, and why.
     #[must_use]
     pub fn unusable(text: String) -> Self {
         Self { code: UNUSABLE, error: anyhow::Error::msg(text) }
     }
 }
 
-/// Refuses places for results that cannot be written, before a long run and not after it.
+/// Checks that the output paths are usable, so that a bad path fails before a long run rather than
+/// after it.
 ///
 /// # Errors
 ///
@@ -80,11 +82,11 @@ pub fn write_junit(file: &Path, text: &str) -> Result<(), Failure> {
     })
 }
 
-/// The last of `count` seeds that count up from `first`.
+/// Returns the last of `count` consecutive seeds that start at `first`.
 ///
 /// # Errors
 ///
-/// If there are not that many.
+/// If the last seed would overflow.
 pub fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
     first.checked_add(count.saturating_sub(1)).ok_or_else(|| {
         let max = u64::MAX;
@@ -96,7 +98,7 @@ pub fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
 ///
 /// # Errors
 ///
-/// If standard output does not take it.
+/// If standard output cannot be written.
 pub fn print(text: &str, exit_code: u8) -> Result<(), Failure> {
     let violated = Verdict::Violated.exit_code();
     let code = if exit_code == violated { violated } else { UNUSABLE };
@@ -107,11 +109,13 @@ fn lost(error: &io::Error) -> anyhow::Error {
     anyhow::anyhow!("cannot write to standard output: {error}")
 }
 
-/// The path of a third-party program: as given, or in the PATH.
+/// Returns the path of a third-party program: `given` if it is set, and otherwise the first match
+/// in the PATH.
 ///
 /// # Errors
 ///
-/// If there is none; the text says where it can be had.
+/// If the program does not exist. If it was looked up in the PATH, the message suggests installing
+/// `source`.
 pub fn installed(name: &str, source: &str, given: Option<&PathBuf>) -> Result<PathBuf, Failure> {
     if let Some(given) = given {
         let missing = || Failure::unusable(format!("there is no program {}", given.display()));
@@ -126,11 +130,12 @@ pub fn installed(name: &str, source: &str, given: Option<&PathBuf>) -> Result<Pa
     })
 }
 
-/// Where the node's program is, with other programs of this workspace.
+/// Returns the path of the server program, and the paths of `others`, which are further programs of
+/// this workspace.
 ///
 /// # Errors
 ///
-/// If the given one does not exist or one cannot be built or found.
+/// If the given server does not exist or is not executable, or a program cannot be built or found.
 pub fn programs(
     server: Option<&PathBuf>,
     others: &[Program],
@@ -153,7 +158,7 @@ pub fn programs(
     Ok((server.clone(), found.map_err(Failure::with(BROKEN))?))
 }
 
-/// Where one program of this workspace is.
+/// Returns the path of one program of this workspace.
 ///
 /// # Errors
 ///
@@ -172,13 +177,14 @@ pub fn program(program: Program) -> Result<PathBuf, Failure> {
 ///
 /// If standard output cannot be written.
 pub fn completions(shell: clap_complete::Shell, mut program: clap::Command) -> Result<u8, Failure> {
-    // Through a buffer, because `generate` panics on a write error.
+    // Write to a buffer first, because `generate` panics on a write error.
     let (name, mut script) = (program.get_name().to_owned(), Vec::new());
     clap_complete::generate(shell, &mut program, name, &mut script);
     print(&String::from_utf8_lossy(&script), 0).map(|()| 0)
 }
 
-/// Runs a program to its end or to the first signal. Dropping what it does kills its processes.
+/// Runs `program` until it finishes or a signal arrives. On a signal the future is dropped, which
+/// kills the processes that it started.
 pub fn main(program: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -208,7 +214,8 @@ async fn interrupted() {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
-        // Without handlers the signals end the process as they always do.
+        // If the handlers cannot be installed, the signals keep their default effect of terminating
+        // the process.
         return std::future::pending().await;
     };
     tokio::select! {

@@ -9,14 +9,15 @@ use serde::Deserialize;
 use crate::models::{CheckedModel, output, parse};
 use crate::verdict::{Row, Verdict, grouped};
 
-/// The first four of [`ROWS`].
+/// The first four entries of [`ROWS`].
 pub const PROTOCOLS: [&str; 4] = ["election", "replication", "quorum", "split"];
 
 /// The protocols that have a row of their own in the summary, in order.
 pub const ROWS: &[&str] =
     &["election", "replication", "quorum", "split", "transactions", "control-plane"];
 
-/// Stateright explores a model of this size in about a second.
+/// The preferred maximum size of a cross-checked model. Stateright explores this many states in
+/// about a second.
 const STATES_MAX: u64 = 50_000;
 
 /// The result of one model, with what is needed to group it and to repeat it.
@@ -26,21 +27,22 @@ pub struct Exploration {
     /// The result.
     #[serde(flatten)]
     pub checked: CheckedModel,
-    /// The protocol under which the checker lists it.
+    /// The protocol under which the checker lists the model.
     #[serde(default)]
     pub protocol: String,
     #[serde(default)]
     served: Option<bool>,
     #[serde(default)]
     transitions: u64,
-    /// Absent for liveness models, which have a search of their own that `--engine` does not replace.
+    /// The probability of a fingerprint collision. Absent for liveness models, which have their own
+    /// search that `--engine` does not replace.
     #[serde(default)]
     collision_odds: Option<f64>,
 }
 
 impl Exploration {
-    /// The row of the summary that counts it: one of [`ROWS`], or `other`. No row counts a model of code that the
-    /// server does not run.
+    /// Returns the summary row that counts this model: one of [`ROWS`], or `other`. Returns `None`
+    /// for a model of code that the server does not run.
     #[must_use]
     pub fn row(&self) -> Option<&'static str> {
         let row = match self.protocol.as_str() {
@@ -67,7 +69,8 @@ pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
     check(model, &["--bounds", "quick"], traces).await
 }
 
-/// Runs one served model of each of [`ROWS`] on stateright, and returns a row for each.
+/// Runs stateright on one served model for each entry of [`ROWS`], and returns a row for each
+/// comparison.
 pub async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {
     let mut rows = Vec::new();
     let is_due =
@@ -93,7 +96,8 @@ async fn check(model: &Path, arguments: &[&str], traces: &Path) -> Result<Vec<Ex
     Ok(document.models)
 }
 
-/// The largest exhausted safety model of a protocol within [`STATES_MAX`], or else its smallest.
+/// Picks the model to cross-check for a protocol, from its fully explored safety models. Prefers
+/// the largest within [`STATES_MAX`], and otherwise takes the smallest.
 fn sample<'a>(explored: &'a [Exploration], protocol: &str) -> Option<&'a Exploration> {
     let candidates = explored.iter().filter(|it| {
         it.row() == Some(protocol) && it.checked.verdict == "holds" && it.collision_odds.is_some()
@@ -110,7 +114,8 @@ fn compare(ours: &Exploration, theirs: &Exploration) -> (Verdict, String) {
     if verdict == "holds" && own == other {
         return (Verdict::Holds, format!("model {name}: {own} on both engines"));
     }
-    // Engines that disagree cast doubt on the checker, not on the protocol.
+    // If the engines merely disagree, the verdict is void, because that points to a bug in the
+    // checker rather than in the protocol.
     let overall = if verdict == "violated" { Verdict::Violated } else { Verdict::Void };
     (
         overall,

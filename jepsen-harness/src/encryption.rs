@@ -1,4 +1,5 @@
-//! Runs with encryption at rest: the nodes' key, and the search of their files for what the clients wrote.
+//! Support for runs with encryption at rest: creates the nodes' key, and searches their files for
+//! plaintext that the clients wrote.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -9,10 +10,11 @@ use crate::verdict::{Row, Verdict};
 
 const PART: &str = "encryption: no file holds the clients' text";
 
-/// Begins the keys of an encrypted run, and those of Dynamo mode.
+/// The prefix of the item keys in an encrypted run and in Dynamo mode, which the search looks for.
 pub(crate) const PLANTED: &str = "planted-";
 
-/// Writes a key file, and returns the line of a node's configuration. The data is no secret, so the key is fixed.
+/// Writes a key file, and returns the configuration line that refers to it. The test data is not
+/// secret, so the key is fixed.
 pub(crate) fn setting(run: &Path) -> Result<String> {
     let file = std::path::absolute(run.join("test-only.key"))?;
     fs::write(&file, "5a".repeat(32))
@@ -23,7 +25,8 @@ pub(crate) fn setting(run: &Path) -> Result<String> {
     ))
 }
 
-/// Searches the data directories and flight recordings of nodes that have stopped.
+/// Searches the data directories and flight recordings of the stopped nodes for `PLANTED`, and
+/// returns the result as a row.
 pub(crate) fn row(run: &Path) -> Row {
     search(run, PLANTED).unwrap_or_else(|error| Row::new(PART, Verdict::Void, error.to_string()))
 }

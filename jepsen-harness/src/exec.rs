@@ -1,5 +1,6 @@
-//! Tests any system from a TOML file: commands start its nodes, and a client program in any language
-//! performs the operations. `docs/guide/testing-your-system.md` describes the file and the protocol.
+//! Tests any system that a TOML file describes. Shell commands start its nodes, and a client
+//! program in any language performs the operations. `docs/guide/testing-your-system.md` describes
+//! the file and the protocol.
 //!
 //! ```text
 //!   faults --> nodes (shell commands, with a preloaded library for clock and disk faults)
@@ -43,10 +44,12 @@ use load::Clients;
 use nodes::Nodes;
 use workload::Workload;
 
-/// The faults of a run that names none, as far as they apply.
+/// The default faults for a run that specifies none. Those that do not apply to the system are
+/// skipped.
 const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
 
-/// The configuration or the client program is at fault, and not the system under test.
+/// An error caused by the configuration or the client program, rather than by the system under
+/// test.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Unusable(String);
@@ -59,17 +62,18 @@ impl fmt::Display for Unusable {
 
 impl std::error::Error for Unusable {}
 
-/// What the command line changes about a configuration file.
+/// Command-line overrides for a configuration file.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Choices {
-    /// The workloads, comma-separated; by default all that the client supports.
+    /// The workloads, comma-separated. The default is every workload that the client supports.
     pub workloads: Option<String>,
     /// The faults, as for `jepsen run --faults`.
     pub faults: Option<String>,
     /// The level at which every workload is checked.
     pub level: Option<String>,
-    /// `NAME=VALUE`, each replacing or adding an entry of the `env` table.
+    /// Variables of the form `NAME=VALUE`, each of which replaces or adds an entry of the `env`
+    /// table.
     pub env: Vec<String>,
 }
 
@@ -81,24 +85,24 @@ pub struct Test {
     faults: Vec<Fault>,
 }
 
-/// How one run of a [`Test`] is loaded.
+/// The settings for one run of a [`Test`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Run {
-    /// Where histories, logs and data go.
+    /// The directory for histories, logs and data.
     pub directory: PathBuf,
     /// How long the load lasts.
     pub load_time: Duration,
     /// The seed of the operations and of the fault schedule.
     pub seed: u64,
-    /// How the clients behave.
+    /// The number of clients, their rate and their timeout.
     pub load: Load,
     /// How many keys a workload uses.
     pub size: Size,
 }
 
 impl Run {
-    /// A run with these settings.
+    /// Creates a run with these settings.
     #[must_use]
     pub fn new(directory: PathBuf, load_time: Duration, seed: u64, load: Load, size: Size) -> Self {
         Self { directory, load_time, seed, load, size }
@@ -110,9 +114,10 @@ impl Run {
 pub struct Finished {
     /// The verdicts, the events and the faults.
     pub outcome: Outcome,
-    /// The illegal parts of the histories, each with a headline.
+    /// The invalid parts of the histories, each with a headline.
     pub counterexamples: Vec<(String, String)>,
-    /// For each workload, its counts, its history and how to check that again, as JSON.
+    /// A JSON summary of each workload: its operation counts, its history file, and the arguments
+    /// to check that file again.
     pub histories: Value,
 }
 
@@ -122,7 +127,8 @@ impl From<Outcome> for Finished {
     }
 }
 
-/// The workloads of this target, each with its operations.
+/// Returns the name of each workload that this target supports, with a description of its
+/// operations.
 pub fn workloads() -> impl Iterator<Item = (&'static str, &'static str)> {
     Workload::ALL.into_iter().map(|it| (it.name, it.does))
 }
@@ -132,7 +138,7 @@ impl Test {
     ///
     /// # Errors
     ///
-    /// If the file is wrong, or a choice does not fit the system that it describes.
+    /// If the file is invalid, or one of `choices` does not apply to the system that it describes.
     pub fn read(file: &std::path::Path, choices: &Choices) -> Result<Self> {
         let config =
             Config::read(file, &choices.env).with_context(|| file.display().to_string())?;
@@ -170,23 +176,23 @@ impl Test {
         Ok(Self { config, workloads, faults })
     }
 
-    /// The faults that take turns.
+    /// Returns the faults that are injected in turn.
     #[must_use]
     pub fn faults(&self) -> &[Fault] {
         &self.faults
     }
 
-    /// The names of the workloads.
+    /// Returns the names of the workloads.
     #[must_use]
     pub fn workloads(&self) -> Vec<&'static str> {
         self.workloads.iter().map(|(workload, _)| workload.name).collect()
     }
 
-    /// Starts the system, loads it under faults, and checks the histories.
+    /// Starts the system, runs the load while injecting faults, and checks the histories.
     ///
     /// # Errors
     ///
-    /// If the system does not start, or with [`Unusable`] if a client or a hook misbehaves.
+    /// If the system does not start. Returns [`Unusable`] if a client or a hook misbehaves.
     pub async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Finished> {
         let make =
             || fs::create_dir_all(&run.directory).and_then(|()| run.directory.canonicalize());
@@ -252,7 +258,7 @@ impl Test {
         let tallies = clients.finish(healed);
         nodes.stop().await;
         if tallies.iter().all(|it| it.counts.acknowledged == 0) {
-            // A system that never worked has not broken a promise either.
+            // If no operation ever succeeded, the run is inconclusive rather than a violation.
             for row in &mut findings {
                 row.verdict = Verdict::Void;
             }

@@ -1,5 +1,6 @@
-//! The verdict on the flight recorders. A node replays its recording when it is asked to stop, compares
-//! effects and states, and logs the result. The recording of a killed process is lost with it.
+//! Checks the results of the nodes' flight recorder replays. When a node is asked to stop, it
+//! replays its recording, compares the effects and states, and logs the result. The recording of a
+//! killed process is lost.
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -10,16 +11,16 @@ const PART: &str = "flight recordings replay";
 const EQUAL: &str = "flight replay is equal inputs=";
 const DIFFERS: &str = "flight replay differs";
 
-/// The variable that says what a node logs.
+/// The environment variable that holds a node's log filter.
 pub(crate) const LOG_FILTER: &str = "RINGLEADER_LOG";
 
-/// What the user asked for, and the result of the replay in any case.
+/// Returns the user's log filter, extended so that the result of the replay is always logged.
 pub(crate) fn log_filter() -> String {
     let asked = env::var(LOG_FILTER).unwrap_or_else(|_| "info".to_owned());
     format!("{asked},ringleader_node::evidence=info")
 }
 
-/// Judges the logs of nodes that have stopped.
+/// Checks the replay results in the logs of nodes that have stopped.
 pub(crate) fn row(logs: &[PathBuf]) -> Row {
     let read = |log| String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
     judge(&logs.iter().map(read).collect::<Vec<_>>())
@@ -33,7 +34,7 @@ fn judge(logs: &[String]) -> Row {
     }
     let count = |line: &str| line.split_once(EQUAL)?.1.parse::<u64>().ok();
     let inputs: Vec<u64> = logs.iter().map(|log| log.lines().filter_map(count).sum()).collect();
-    // A replica drops its recording when it falls asleep, so an idle node may have no inputs.
+    // A replica drops its recording when it goes to sleep, so an idle node may have no inputs.
     let is_all_idle = inputs.iter().all(|&inputs| inputs == 0);
     if let Some(node) = logs.iter().position(|log| is_all_idle || !log.contains(EQUAL)) {
         return Row::new(PART, Verdict::Void, format!("node {node} replayed nothing"));

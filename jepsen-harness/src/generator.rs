@@ -7,19 +7,19 @@ use serde_json::Value;
 
 use crate::history::{Fields, Function};
 
-/// A small, fast generator of pseudo-random numbers (`SplitMix64`: Steele, Lea, Flood 2014): the
-/// whole run follows from one seed, on every machine.
+/// A small, fast pseudorandom number generator (`SplitMix64`: Steele, Lea, Flood 2014). One seed
+/// determines all of a run's random choices, identically on every machine.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The stream that follows from `seed`.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
+    /// Returns the next random number.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;
@@ -28,7 +28,8 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number in `0..below`. The bias of the remainder is below 1 in 10^15 for our small ranges.
+    /// Returns a random number in `0..below`. The modulo bias is less than 1 in 10^15 for the small
+    /// ranges used here.
     ///
     /// # Panics
     ///
@@ -37,7 +38,7 @@ impl Random {
         self.draw() % below
     }
 
-    /// An index into something of this length.
+    /// Returns a random index below `length`.
     ///
     /// # Panics
     ///
@@ -55,32 +56,32 @@ impl Random {
     }
 }
 
-/// One thing to ask.
+/// An operation that a client is to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operation {
-    /// What to do.
+    /// The kind of operation.
     pub f: Function,
-    /// With which object, if it is about one.
+    /// The key of the object, if the operation is on a single object.
     pub key: Option<String>,
-    /// With what: as the checker names it.
+    /// The operation's arguments, under the field names that the checker expects.
     pub fields: Fields,
 }
 
 impl Operation {
-    /// An operation on an object.
+    /// Creates an operation on the object `key`.
     #[must_use]
     pub fn on(f: Function, key: &str) -> Self {
         Self { f, key: Some(key.to_owned()), fields: Fields::new() }
     }
 
-    /// The same with one more field.
+    /// Returns the operation with one more field.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.fields.insert(name.to_owned(), value.into());
         self
     }
 
-    /// Whether it may change something.
+    /// Returns whether the operation may change any data.
     #[must_use]
     pub fn writes(&self) -> bool {
         match self.f {
@@ -96,20 +97,20 @@ impl Operation {
         }
     }
 
-    /// The name of its object; empty if it is about none.
+    /// Returns the operation's key, or an empty string if it has none.
     #[must_use]
     pub fn key(&self) -> &str {
         self.key.as_deref().unwrap_or_default()
     }
 
-    /// The value it writes, if it is a number.
+    /// Returns the value that the operation writes, if it is an integer.
     #[must_use]
     pub fn value(&self) -> Option<i64> {
         self.fields.get("value").and_then(Value::as_i64)
     }
 }
 
-/// Objects in use at a time, each replaced by a fresh one after a number of operations.
+/// The set of keys in use. Each key is replaced by a fresh one after a fixed number of operations.
 pub struct Keys {
     random: Random,
     active: Vec<ActiveKey>,
@@ -123,7 +124,8 @@ struct ActiveKey {
 }
 
 impl Keys {
-    /// So many at a time, each used for `operations_per_key` operations.
+    /// Creates a set of `keys` active keys, each of which is used for `operations_per_key`
+    /// operations.
     ///
     /// # Panics
     ///
@@ -139,7 +141,7 @@ impl Keys {
         made
     }
 
-    /// One of those in use.
+    /// Picks an active key at random.
     pub fn pick(&mut self) -> String {
         let slot = self.random.index(self.active.len());
         if self.active[slot].operations_left == 0 {
@@ -150,7 +152,7 @@ impl Keys {
         key.name.clone()
     }
 
-    /// Every one that was ever used, in the order of their making.
+    /// Returns every key that was ever active, in order of creation.
     #[must_use]
     pub fn all(&self) -> Vec<String> {
         (1..=self.made).map(key_name).collect()
@@ -185,7 +187,7 @@ mod tests {
 
     #[test]
     fn the_random_stream_is_the_published_one() {
-        // First outputs of SplitMix64 from seed 1234567, as published with the algorithm.
+        // The first outputs of `SplitMix64` for the seed 1234567, as published with the algorithm.
         let mut random = Random::new(1_234_567);
         assert_eq!(random.draw(), 6_457_827_717_110_365_317);
         assert_eq!(random.draw(), 3_203_168_211_198_807_973);

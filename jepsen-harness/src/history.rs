@@ -6,8 +6,8 @@
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-/// Names one logical process of the history. A process has at most one operation open; a process
-/// whose operation is unknown never speaks again.
+/// The id of a logical process in the history. A process has at most one operation in progress, and
+/// is never used again after an operation with an unknown outcome.
 pub type Process = u64;
 
 /// One line of a history.
@@ -16,12 +16,12 @@ pub type Process = u64;
 pub enum Line {
     /// An operation is invoked or returns.
     Operation(OperationLine),
-    /// A fault begins or ends; ignored for the verdict, drawn in the report.
+    /// A fault begins or ends. The checker ignores these lines, but the report draws them.
     Fault(FaultLine),
 }
 
 impl Line {
-    /// Nanoseconds since the start of the run.
+    /// Returns the line's time, in nanoseconds since the start of the run.
     #[must_use]
     pub fn time(&self) -> u64 {
         match self {
@@ -36,40 +36,41 @@ impl Line {
 pub struct OperationLine {
     /// The client.
     pub process: Process,
-    /// Invoked, or how it ended.
+    /// Whether this line is the invocation, or else how the operation ended.
     #[serde(rename = "type")]
     pub stage: Stage,
-    /// What was asked.
+    /// The kind of operation.
     pub f: Function,
-    /// The object it is about, if it is about one.
+    /// The key of the object, if the operation is on a single object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// What belongs to it: the value, the condition, what was found; as the checker names them.
+    /// The operation's arguments and results, such as the value, the condition and what was found,
+    /// under the field names that the checker expects.
     #[serde(flatten)]
     pub fields: Fields,
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    /// The node that was asked.
+    /// The node to which the request was sent.
     pub node: usize,
     /// Why the operation failed or is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// What belongs to an operation or to its answer, by name.
+/// The named arguments or results of an operation.
 pub type Fields = Map<String, Value>;
 
-/// Where an operation stands.
+/// The stage of an operation: its invocation, or one of three outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
-    /// About to be sent.
+    /// The operation is about to be sent.
     Invoke,
-    /// It completed with a result.
+    /// The operation completed with a result.
     Ok,
-    /// Certainly without effect.
+    /// The operation certainly had no effect.
     Fail,
-    /// Unknown: perhaps done, perhaps not, perhaps later.
+    /// The outcome is unknown. The operation may have taken effect, may do so later, or may never.
     Info,
 }
 
@@ -89,13 +90,13 @@ pub enum Function {
     Read,
     /// Writes a register.
     Write,
-    /// Writes a register if it has a value.
+    /// Writes a register if it holds the expected value.
     Cas,
     /// Adds to a counter or to a set.
     Add,
-    /// Takes out of a set.
+    /// Removes an element from a set.
     Remove,
-    /// Several reads and writes at once.
+    /// Performs several reads and writes in one transaction.
     Txn,
 }
 
@@ -123,14 +124,14 @@ impl From<Condition> for Value {
 /// A fault begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FaultLine {
-    /// Always `fault`; tells these lines from operations.
+    /// Always `fault`, which distinguishes these lines from operations.
     #[serde(rename = "type")]
     pub tag: FaultTag,
     /// The kind of fault, as on the command line.
     pub kind: String,
-    /// The node it hits; `None` if it hits all.
+    /// The node that the fault affects, or `None` if it affects all nodes.
     pub node: Option<usize>,
-    /// Whether it begins or ends.
+    /// Whether the fault begins or ends.
     pub phase: Phase,
     /// Nanoseconds since the start of the run.
     pub time: u64,
@@ -148,9 +149,9 @@ pub enum FaultTag {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
-    /// It takes effect.
+    /// The fault takes effect.
     Start,
-    /// It is healed.
+    /// The fault is healed.
     End,
 }
 

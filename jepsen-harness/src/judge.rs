@@ -23,8 +23,8 @@ use lincheck::{Budget, Cell, ResourceLimits};
 
 use crate::workload::Question;
 
-/// How long the search may take. Histories of unique values take milliseconds; this is for those
-/// that a broken cluster tangled.
+/// The time limit for the checker's search. A history of unique values takes milliseconds, so the
+/// limit matters only for the much harder histories that a broken cluster can produce.
 pub(crate) const SEARCH_MAX: Duration = Duration::from_mins(1);
 
 pub(crate) const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was shown";
@@ -32,18 +32,18 @@ pub(crate) const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing w
 /// What the checker found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// There is an order that explains everything.
+    /// Some valid order of the operations explains the history.
     Legal {
-        /// Operations that were not certainly without effect.
+        /// The number of operations checked, which excludes those that certainly had no effect.
         operations: usize,
         /// How long the search took.
         took: Duration,
     },
-    /// There is none.
+    /// No valid order of the operations explains the history.
     Illegal {
-        /// What is impossible, in one sentence.
+        /// A one-sentence description of the violation.
         summary: String,
-        /// The illegal part of the history, in words and drawn.
+        /// The invalid part of the history, as text and as a diagram.
         explanation: String,
     },
     /// The search gave up.
@@ -53,7 +53,7 @@ pub enum Judgement {
     },
 }
 
-/// Judges the history in a file.
+/// Checks the history in a file.
 ///
 /// # Errors
 ///
@@ -79,7 +79,7 @@ fn has_success(text: &str) -> bool {
     text.lines().any(is_ok)
 }
 
-/// Judges the list-append transactions in a file, as `lincheck check --model list-append` does.
+/// Checks the list-append transactions in a file, as `lincheck check --model list-append` does.
 pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
     let name = || format!("history {}", history.display());
     let text = fs::read_to_string(history).with_context(name)?;
@@ -92,7 +92,8 @@ pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
     })
 }
 
-/// Judges the items in a file by all four session guarantees, as `lincheck check --model item --level session` does.
+/// Checks the item history in a file against all four session guarantees, as
+/// `lincheck check --model item --level session` does.
 pub(crate) fn judge_session_guarantees(history: &Path) -> Result<Judgement> {
     let name = || format!("history {}", history.display());
     let text = fs::read_to_string(history).with_context(name)?;

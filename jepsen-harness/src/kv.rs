@@ -1,5 +1,6 @@
-//! Runs against Dynamo mode. Every run has a network partition and a long outage of one node, and ends
-//! by comparing the replicas of every key, without reads that would repair them.
+//! Test runs against Dynamo mode. Every run has a network partition and a long outage of one node.
+//! It ends by comparing the replicas of every key, using local reads so that read repair cannot
+//! hide a difference.
 
 mod client;
 mod command;
@@ -30,13 +31,14 @@ use client::Client;
 pub use command::Arguments;
 use ledger::Ledger;
 
-/// Tombstones are collected this soon, so that a run sees it happen and an outage can outlast it.
+/// The grace period after which tombstones are collected. It is short, so that collection happens
+/// during a run and an outage can outlast it.
 const TOMBSTONE_GRACE: Duration = Duration::from_secs(6);
 const PARTITION: Duration = Duration::from_secs(2);
 const CONVERGENCE_MAX: Duration = Duration::from_mins(1);
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What the clients do. Each workload has a table of its own.
+/// What the clients do. Each workload has its own table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[non_exhaustive]
 pub enum Workload {
@@ -46,7 +48,7 @@ pub enum Workload {
     Siblings,
     /// Clients change nodes and pass their session token: no read goes back in time.
     Sessions,
-    /// Clients add items to carts and merge siblings by union: every acknowledged item stays.
+    /// Clients add items to carts and merge siblings by union: no acknowledged item is lost.
     Cart,
     /// Gets, puts and deletes in a strong table: the history is linearizable.
     Strong,
@@ -68,28 +70,29 @@ impl Workload {
     }
 }
 
-/// Everything that decides a run.
+/// The complete configuration of a run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The program of the node.
+    /// The path of the server program.
     pub server: PathBuf,
-    /// Where histories, logs and data go.
+    /// The directory for histories, logs and data.
     pub directory: PathBuf,
     /// The random seed.
     pub seed: u64,
-    /// What the clients do.
+    /// The workloads to run.
     pub workloads: Vec<Workload>,
-    /// Further faults, each injected once.
+    /// Additional faults, each injected once.
     pub faults: Vec<Fault>,
-    /// How long one node stays down. The default outlasts its suspicion and the tombstones' grace period.
+    /// How long one node stays down. The default is long enough for the node to be suspected, and
+    /// exceeds the tombstones' grace period.
     pub outage: Duration,
     /// Whether the nodes encrypt their data.
     pub encrypted: bool,
 }
 
 impl Plan {
-    /// Every workload, and no further faults.
+    /// Creates a plan with every workload and no additional faults.
     #[must_use]
     pub fn new(server: PathBuf, directory: PathBuf, seed: u64) -> Self {
         let workloads = <Workload as clap::ValueEnum>::value_variants().to_vec();
@@ -104,7 +107,7 @@ impl Plan {
         }
     }
 
-    /// Whether the server has Dynamo mode. An earlier release does not.
+    /// Returns whether the server supports Dynamo mode, which earlier releases do not.
     #[must_use]
     pub fn is_supported(&self) -> bool {
         let help = std::process::Command::new(&self.server).args(["serve", "--help"]).output();
@@ -255,7 +258,8 @@ fn faults_row(survived: &Result<()>, faults: &[FaultReport]) -> Row {
     Row::new("faults had an effect", verdict, detail)
 }
 
-/// The values of each key, once every node holds the same.
+/// Waits until every node holds the same values for each key, and returns those values. Fails at
+/// `deadline`.
 async fn converged(
     table: &str,
     keys: &[String],

@@ -13,27 +13,27 @@ use crate::nemesis::{Fault, catalog};
 use crate::verdict::{EXPECTED, Row, Verdict, grouped};
 use crate::workload::Kind;
 
-/// What `model check --json` says.
+/// The output of `model check --json`.
 #[derive(Debug, Deserialize)]
 struct CheckDocument {
     models: Vec<CheckedModel>,
 }
 
-/// What was found about one model.
+/// The result of checking one model.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct CheckedModel {
-    /// Its name.
+    /// The model's name.
     pub name: String,
-    /// Within which bounds it was explored.
+    /// The bounds within which the model was explored.
     pub bounds: String,
-    /// Unique states.
+    /// The number of distinct states.
     pub states: u64,
-    /// The longest path.
+    /// The depth of the search.
     pub depth: u64,
-    /// How long it took.
+    /// The duration of the check, in seconds.
     pub seconds: f64,
-    /// `holds`, `violated` or `incomplete`; `refuted` is the violation of what this model is there
-    /// to refute.
+    /// The verdict, such as `holds`, `violated` or `incomplete`. `refuted` means that the model
+    /// found the violation that it exists to demonstrate.
     pub verdict: String,
     /// The property that is violated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ pub struct CheckedModel {
 }
 
 impl CheckedModel {
-    /// The model's line in the verdict table.
+    /// Returns the model's row in the verdict table.
     #[must_use]
     pub fn row(&self) -> Row {
         let verdict = match self.verdict.as_str() {
@@ -80,7 +80,7 @@ impl CheckedModel {
 ///
 /// # Errors
 ///
-/// If the checker does not run or answers nonsense.
+/// If the checker does not run, or prints invalid output.
 pub async fn check(model: &Path) -> Result<Vec<CheckedModel>> {
     let text = output(model, &["check", "--bounds", "quick", "--json"]).await?;
     let document: CheckDocument = parse(model, &text)?;
@@ -99,16 +99,16 @@ pub async fn draw(model: &Path, trace: &Path) -> Result<String> {
     output(model, &["replay", &trace.to_string_lossy()]).await
 }
 
-/// What `model mutants --json` says.
+/// The output of `model mutants --json`.
 #[derive(Debug, Deserialize)]
 struct MutantsDocument {
     mutants: Vec<CheckedMutant>,
 }
 
-/// What became of one mutant.
+/// The result of checking one mutant.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct CheckedMutant {
-    /// Its name.
+    /// The mutant's name.
     pub name: String,
     /// `killed`, `survived` or `broken`.
     pub verdict: String,
@@ -124,13 +124,14 @@ pub struct CheckedMutant {
     /// The counterexample as a sequence diagram.
     #[serde(default)]
     pub diagram: Option<String>,
-    /// How long it took, the build included.
+    /// The duration of the check in seconds, including the build.
     #[serde(default)]
     pub seconds: Option<f64>,
 }
 
 impl CheckedMutant {
-    /// The mutant's line in the verdict table: *violated* is what it should be.
+    /// Returns the mutant's row in the verdict table. For a mutant, *violated* is the desired
+    /// verdict.
     #[must_use]
     pub fn row(&self) -> Row {
         let part = format!("model of the mutant {}", self.name);
@@ -156,7 +157,7 @@ impl CheckedMutant {
 ///
 /// # Errors
 ///
-/// If the checker does not run or answers nonsense.
+/// If the checker does not run, or prints invalid output.
 pub async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
     let text = output(model, &["mutants", "--json", name]).await?;
     let document: MutantsDocument = parse(model, &text)?;
@@ -164,7 +165,7 @@ pub async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
     mutant.with_context(|| format!("{} says nothing about {name}", model.display()))
 }
 
-/// Builds the node with the mutant applied and says where it is.
+/// Builds the server with the mutant applied, and returns the path of the binary.
 ///
 /// # Errors
 ///
@@ -179,11 +180,11 @@ pub async fn build_mutant(model: &Path, name: &str) -> Result<PathBuf> {
     Ok(document.server)
 }
 
-/// What the file of a mutant says that matters here.
+/// The parts of a mutant's TOML file that the harness uses.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct MutantFile {
-    /// How a real cluster shows it too.
+    /// How to expose the mutant in a real cluster, if that is possible.
     pub cluster: Option<InCluster>,
 }
 
@@ -197,17 +198,17 @@ pub struct InCluster {
 }
 
 impl InCluster {
-    /// The scenario of the run.
+    /// Returns the scenario of the run.
     #[must_use]
     pub fn scenario(&self) -> crate::scenario::Scenario {
         crate::scenario::Scenario { partitions: self.partitions, ..Default::default() }
     }
 
-    /// What the clients do, and which faults take turns.
+    /// Parses the workload, and the faults to inject in turn.
     ///
     /// # Errors
     ///
-    /// If one of them does not exist.
+    /// If the workload or a fault does not exist.
     pub fn parse(&self) -> Result<(Kind, Vec<Fault>)> {
         let kind = self.workload.parse().map_err(anyhow::Error::msg)?;
         Ok((kind, catalog::faults(&self.faults).map_err(anyhow::Error::msg)?))
@@ -219,11 +220,11 @@ impl InCluster {
 ///
 /// # Errors
 ///
-/// If there is no such mutant; the text lists those that there are.
+/// If there is no such mutant. The message lists the mutants that exist.
 pub fn mutant_file(name: &str) -> Result<MutantFile> {
     let directory = mutants_directory()?;
     let file = directory.join(format!("{name}.toml"));
-    // A name is a name, not a path.
+    // Reject names that could be interpreted as paths.
     let plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '-');
     if !plain || !file.is_file() {
         let names = mutant_names(&directory).join(", ");
@@ -257,12 +258,12 @@ fn mutant_names(directory: &Path) -> Vec<String> {
     names
 }
 
-/// Runs the checker, its progress passed through, and returns what it printed. Exit codes 1, 3 and 4
-/// are verdicts, which the document tells in full.
+/// Runs the checker and returns its standard output. Its progress messages go directly to standard
+/// error. Exit codes 1, 3 and 4 are not errors but verdicts, which the output describes in full.
 pub(crate) async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(model);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
-    // Not `Command::output`: that would capture standard error, the progress.
+    // Avoid `Command::output`, which would capture the progress messages on standard error.
     let running = command.stderr(Stdio::inherit()).spawn();
     let running = running.with_context(|| format!("cannot start {}", model.display()))?;
     let output = running.wait_with_output().await?;

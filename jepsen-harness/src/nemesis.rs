@@ -1,8 +1,8 @@
 //! Injects the scheduled faults into the cluster, and measures that each took effect.
 //!
-//! A fault without an effect proves nothing, so each ends in an [`Effect`], and a run in which one had
-//! none is void. After each fault the cluster must recover by itself. The recovery time is measured,
-//! and a failure to recover is a violation.
+//! A fault that had no effect proves nothing. Each fault therefore ends with a measured [`Effect`],
+//! and a run is void if any fault had none. After each fault the cluster must recover by itself.
+//! The recovery time is measured, and a failure to recover is a violation.
 
 pub mod catalog;
 mod clock_and_disk;
@@ -28,27 +28,27 @@ pub use catalog as catalogue;
 pub use catalog::{Fault, Nemesis};
 pub(crate) use lifecycle::effect_of as link_effect;
 
-/// What a fault was and did.
+/// A record of one injected fault and its effect.
 #[derive(Clone, Debug, Serialize)]
 pub struct FaultReport {
     /// The kind, as on the command line.
     pub kind: String,
-    /// Whom it hit; `None`: all nodes.
+    /// The node that the fault affected, or `None` if it affected all nodes.
     pub node: Option<usize>,
-    /// When it began, in nanoseconds since the start of the run.
+    /// When the fault began, in nanoseconds since the start of the run.
     pub start_ns: u64,
-    /// When all its parts were injected: a killed node was dead by then.
+    /// When all parts of the fault had been injected. A killed node was dead by then.
     pub struck_ns: u64,
-    /// When it was healed.
+    /// When the fault was healed.
     pub end_ns: u64,
     /// When all nodes agreed on a leader again.
     pub recovered_ns: u64,
-    /// What was measured while it held.
+    /// The effect that was measured while the fault was in place.
     pub effect: Effect,
 }
 
 impl FaultReport {
-    /// Kind and node, for people.
+    /// Returns a readable title that consists of the fault's kind and its node.
     #[must_use]
     pub fn title(&self) -> String {
         title(&self.kind, self.node)
@@ -59,13 +59,13 @@ pub(crate) fn title(kind: &str, node: Option<usize>) -> String {
     node.map_or(kind.to_owned(), |node| format!("{kind} {node}"))
 }
 
-/// What was measured while a fault held.
+/// The effect that was measured while a fault was in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
-    /// The cluster was affected, in this way.
+    /// The fault affected the cluster, as the text describes.
     Measured(String),
-    /// Nothing that the fault should have prevented was prevented.
+    /// The fault had no measurable effect. The text says what was observed.
     None(String),
 }
 
@@ -74,7 +74,7 @@ impl Effect {
         if measured { Self::Measured(text) } else { Self::None(text) }
     }
 
-    /// Both together: without effect if one of them was.
+    /// Combines two effects. The result counts as measured only if both were.
     pub(crate) fn and(&self, other: &Self) -> Self {
         let (one, two) = (self.text(), other.text());
         let text = if one.is_empty() { two.to_owned() } else { format!("{one}; {two}") };
@@ -103,7 +103,8 @@ pub async fn inject_faults(
     reports: &mut Vec<FaultReport>,
 ) -> Result<()> {
     for planned in plan {
-        // Later than planned if the last recovery took long; never while still recovering.
+        // If the previous recovery took long, this fault starts later than planned. It never starts
+        // during a recovery.
         tokio::time::sleep_until(start + planned.at).await;
         let kind = planned.fault.to_string();
         let start_ns = histories.now();
@@ -122,11 +123,11 @@ pub async fn inject_faults(
     Ok(())
 }
 
-// The name of version 0.1.0.
+// An alias for compatibility with version 0.1.0.
 pub use inject_faults as torment;
 
-/// Injects every part of a fault, holds them, and heals them in the opposite order. Returns
-/// what they did together, whom the first of them hit, and when the last was injected.
+/// Injects every part of a fault, holds them, and heals them in reverse order. Returns their
+/// combined effect, the victim of the first part, and the time at which the last part was injected.
 async fn inject_and_heal(
     cluster: &mut Cluster,
     histories: &Histories,
@@ -141,7 +142,8 @@ async fn inject_and_heal(
         hit.extend(victim);
         progress(&format!("fault: {}", title(nemesis.name, victim)));
         histories.fault(nemesis.name, victim, Phase::Start);
-        // The time counts from here, because the search for a leader can take longer than the fault is to last.
+        // Start the hold time only now, because finding the leader can take longer than the fault
+        // is meant to last.
         until = Instant::now() + planned.hold;
         let began = lifecycle::begin(nemesis, cluster, victim).await?;
         if matches!(began, lifecycle::Held::Done(_)) && planned.fault.parts().len() == 1 {

@@ -1,10 +1,11 @@
 //! Writes to standard output and standard error without panicking.
 //!
-//! A closed pipe is not an error. Any other failure is, because the verdict would be lost.
+//! A closed pipe is not an error. Any other failure to write to standard output is an error,
+//! because the verdict would be lost.
 
 use std::io::{self, ErrorKind, Write};
 
-/// Writes to standard output and sees to it that the text arrives.
+/// Writes to standard output, and flushes it.
 ///
 /// # Errors
 ///

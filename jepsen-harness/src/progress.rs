@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use crate::output;
 
-/// Tells what a run is doing.
+/// Prints progress messages for a run.
 #[derive(Clone, Copy)]
 pub struct Progress {
     start: Instant,
@@ -18,15 +18,15 @@ impl Progress {
         Self { start: Instant::now() }
     }
 
-    /// One line.
+    /// Prints one line, prefixed with the elapsed time.
     pub fn say(&self, text: &str) {
         overwrite("");
         output::tell(&format!("[{:6.1} s] {text}", self.seconds()));
     }
 
-    /// A status line that the next output replaces. It appears only on a terminal.
+    /// Shows a status line that the next output replaces. It appears only on a terminal.
     pub fn status(&self, text: &str) {
-        // A line that wraps cannot be overwritten.
+        // Truncate the text, because a line that wraps cannot be overwritten.
         overwrite(&format!("[{:6.1} s] {text:.68}", self.seconds()));
     }
 
@@ -35,7 +35,7 @@ impl Progress {
         overwrite("");
     }
 
-    /// Seconds since the start.
+    /// Returns the seconds since the start.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         self.start.elapsed().as_secs_f64()

@@ -1,11 +1,12 @@
-//! The network between the nodes: one TCP proxy per directed link, which can be cut, stalled,
-//! slowed, made to lose, repeat and reorder, and healed. This needs no privilege and no packet
-//! filter.
+//! The network between the nodes, with one TCP proxy per directed link. A link can be cut, stalled,
+//! slowed and healed, and can lose, duplicate and reorder messages. This needs no privileges and no
+//! packet filter.
 //!
-//! Node `i` dials node `j` through its own link `i -> j` and only sends on it, so a link that is
-//! broken alone is a one-way fault. A *cut* closes the link's connections and every new one at
-//! once. A *stalled* link keeps its connections and holds back what is sent on them; healed, it
-//! delivers all of it, long after the protocol has moved on. The rest is in [`Condition`].
+//! Node `i` dials node `j` through its own link `i -> j`, and only sends on it, so breaking a
+//! single link is a one-way fault. A *cut* link closes its existing connections, and closes new
+//! ones immediately. A *stalled* link keeps its connections, and holds back the data sent on them.
+//! When it is healed it delivers all that data, long after the protocol has moved on. See
+//! [`Condition`] for the other faults.
 
 mod condition;
 mod greeting;
@@ -30,17 +31,18 @@ pub use condition::Condition;
 use pipe::{Fates, Pipe};
 pub use shared_listener::Dialers;
 
-/// So much may be under way in one direction of one connection; a sender of more has to wait.
+/// The maximum number of bytes queued in one direction of one connection. Beyond that, the sender
+/// has to wait.
 const UNDER_WAY_MAX: usize = 4 << 20;
 
-/// One directed link: listens where one node dials, connects to where the other one listens.
+/// One directed link: a proxy that accepts connections from one node and forwards them to another.
 pub struct Link {
     address: SocketAddr,
     state: Arc<State>,
     _accepting: Arc<Accepting>,
 }
 
-/// Ends when the last link that shares it is gone.
+/// The task that accepts connections. It is aborted when the last link that shares it is dropped.
 struct Accepting(JoinHandle<()>);
 
 impl Drop for Accepting {
@@ -51,25 +53,25 @@ impl Drop for Accepting {
 
 struct State {
     target: SocketAddr,
-    /// What was imposed on it and not lifted yet.
+    /// The conditions that are currently imposed on the link, by id.
     imposed: Mutex<BTreeMap<u64, Condition>>,
-    /// All of that together.
+    /// The combination of all imposed conditions.
     condition: watch::Sender<Condition>,
     counters: Counters,
     /// See [`Links::opaque`].
     is_opaque: AtomicBool,
 }
 
-/// What a link has seen so far.
+/// The traffic counters of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Connections closed by a cut.
     pub dropped: u64,
     /// Connections refused while cut.
     pub refused: u64,
-    /// Bytes carried, both ways.
+    /// Bytes carried, in both directions.
     pub carried: u64,
-    /// Bytes held back by a stall; they count as carried when they are.
+    /// Bytes held back by a stall. They also count as carried once they are delivered.
     pub held_back: u64,
     /// Frames that were delayed.
     pub delayed: u64,
@@ -79,12 +81,12 @@ pub struct Traffic {
     pub doubled: u64,
     /// Messages that later ones overtook.
     pub swapped: u64,
-    /// Frames that waited for a slow line.
+    /// Frames that were delayed by a bandwidth limit.
     pub slowed: u64,
 }
 
 impl Traffic {
-    /// The traffic of two sets of links together.
+    /// Returns the sum of two sets of counters.
     pub(crate) fn plus(self, other: Self) -> Self {
         self.each(other, |a, b| a + b)
     }
@@ -146,7 +148,7 @@ impl Link {
     ///
     /// # Errors
     ///
-    /// If no port can be had.
+    /// If no port is available.
     pub async fn open(target: SocketAddr) -> io::Result<Self> {
         Self::open_at(IpAddr::from([127, 0, 0, 1]), target).await
     }
@@ -159,13 +161,13 @@ impl Link {
         Ok(Self { address, state, _accepting: Arc::new(accepting) })
     }
 
-    /// Where to dial.
+    /// Returns the address on which the link accepts connections.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Breaks the link, or heals it, whatever else was imposed on it.
+    /// Sets the link's condition, replacing all conditions that were imposed on it.
     pub fn set(&self, condition: Condition) {
         self.state.change(|imposed| {
             imposed.clear();
@@ -173,7 +175,7 @@ impl Link {
         });
     }
 
-    /// What the link has seen so far.
+    /// Returns the link's traffic counters.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
         *self.state.counters.lock()
@@ -186,12 +188,13 @@ impl Drop for Link {
     }
 }
 
-/// This machine's address on the network of `target`, which the nodes that dial it share.
+/// Returns this machine's address on the network of `target`. The nodes that dial `target` are on
+/// the same network.
 fn facing(target: SocketAddr) -> io::Result<IpAddr> {
     if target.ip().is_loopback() {
         return Ok(target.ip());
     }
-    // Nothing is sent: the kernel only looks up the way.
+    // Connecting a UDP socket sends nothing. It only makes the kernel look up the route.
     let socket = UdpSocket::bind(("0.0.0.0", 0))?;
     socket.connect(target)?;
     Ok(socket.local_addr()?.ip())
@@ -200,8 +203,8 @@ fn facing(target: SocketAddr) -> io::Result<IpAddr> {
 async fn accept(listener: TcpListener, state: Arc<State>) {
     let mut connections = 0;
     loop {
-        // A failed accept (too many open files, a connection reset before it was taken) concerns
-        // that connection only.
+        // A failed accept, such as from too many open files or an early reset, affects only that
+        // connection.
         let Ok((stream, _)) = listener.accept().await else {
             tokio::task::yield_now().await;
             continue;
@@ -211,7 +214,7 @@ async fn accept(listener: TcpListener, state: Arc<State>) {
     }
 }
 
-/// Carries a new connection, unless the link is cut.
+/// Starts forwarding a new connection, or refuses it if the link is cut.
 fn take(stream: TcpStream, state: &Arc<State>, number: u64) {
     if state.condition.borrow().cut {
         state.counters.lock().refused += 1;
@@ -220,12 +223,12 @@ fn take(stream: TcpStream, state: &Arc<State>, number: u64) {
     }
 }
 
-/// Carries one connection until either side closes it or the link is cut.
+/// Forwards one connection until either side closes it or the link is cut.
 async fn carry(from: TcpStream, state: Arc<State>, number: u64) {
     let mut condition = state.condition.subscribe();
     let both_ways = async {
         let to = TcpStream::connect(state.target).await?;
-        // A proxy that waits to fill its packets would be a slower network than the one it plays.
+        // Disable Nagle's algorithm, so that the proxy does not add delays of its own.
         from.set_nodelay(true)?;
         to.set_nodelay(true)?;
         let (from_read, from_write) = from.into_split();
@@ -243,12 +246,14 @@ async fn carry(from: TcpStream, state: Arc<State>, number: u64) {
     tokio::select! {
         biased;
         _ = condition.wait_for(|now| now.cut) => state.counters.lock().dropped += 1,
-        // How it ended is for the two nodes to find out: both their connections close here.
+        // Ignore the result. Both connections close here, which is all that the two nodes need to
+        // see.
         _ended = both_ways => {}
     }
 }
 
-/// Carries one direction until the sender closes it. An error ends both directions.
+/// Forwards one direction of a connection until the sender closes it. An error ends both
+/// directions.
 async fn pump(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -297,11 +302,11 @@ async fn pump(
             }
         }
     }
-    // Dropping `to` passes the end of the stream on.
+    // Dropping `to` forwards the end of the stream to the receiver.
     Ok(())
 }
 
-/// Until then; without a time, for ever.
+/// Sleeps until `due`, or forever if it is `None`.
 async fn wait_until(due: Option<Instant>) {
     match due {
         Some(due) => sleep_until(due).await,
@@ -309,13 +314,14 @@ async fn wait_until(due: Option<Instant>) {
     }
 }
 
-/// The links, by the node that dials and the node that is dialed.
+/// A set of links, keyed by the node that dials and the node that is dialed.
 pub struct Links {
     links: BTreeMap<(usize, usize), Link>,
     next: AtomicU64,
 }
 
-/// A condition that holds on some links, and what these had seen before.
+/// A handle to a condition that is imposed on some links, with their traffic counters from before
+/// it was imposed.
 pub struct Imposed {
     number: u64,
     before: Vec<((usize, usize), Traffic)>,
@@ -326,7 +332,7 @@ impl Links {
     ///
     /// # Errors
     ///
-    /// If no port can be had.
+    /// If no port is available.
     pub async fn open(peers: &[SocketAddr]) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for from in 0..peers.len() {
@@ -337,12 +343,12 @@ impl Links {
         Ok(Self { links, next: AtomicU64::new(1) })
     }
 
-    /// As [`Links::open`], but all peers reach a node at the same address, and the process that
-    /// dials tells the links apart.
+    /// Like [`Links::open`], but all peers reach a node at the same address. The link of a
+    /// connection is identified by the process that dials.
     ///
     /// # Errors
     ///
-    /// If no port can be had.
+    /// If no port is available.
     pub async fn open_shared(peers: &[SocketAddr], dialers: &Dialers) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for (to, target) in peers.iter().enumerate() {
@@ -364,11 +370,12 @@ impl Links {
         Ok(Self { links, next: AtomicU64::new(1) })
     }
 
-    /// Opens a link to each of these addresses, for clients: `(i, i)` leads to the `i`th.
+    /// Opens a client link to each of these addresses. The link `(i, i)` leads to the `i`th
+    /// address.
     ///
     /// # Errors
     ///
-    /// If no port can be had.
+    /// If no port is available.
     pub async fn outside(targets: &[SocketAddr]) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for (to, target) in targets.iter().enumerate() {
@@ -377,20 +384,22 @@ impl Links {
         Ok(Self { links, next: AtomicU64::new(1) })
     }
 
-    /// Makes the links fit any protocol. They look for no frames, and each direction of a connection
-    /// ends by itself, after everything that was sent on it has arrived.
+    /// Makes the links work for any protocol. They then do not parse frames, and each direction of
+    /// a connection closes independently, after everything that was sent on it has arrived.
     pub(crate) fn opaque(self) -> Self {
         self.links.values().for_each(|link| link.state.is_opaque.store(true, Ordering::Relaxed));
         self
     }
 
-    /// The link that `from` dials to reach `to`; between nodes none to itself.
+    /// Returns the link that `from` dials to reach `to`. Among the links between nodes, there is
+    /// none from a node to itself.
     #[must_use]
     pub fn get(&self, from: usize, to: usize) -> Option<&Link> {
         self.links.get(&(from, to))
     }
 
-    /// Imposes a condition on the links that `chosen` picks, beside what already holds there.
+    /// Imposes a condition on the links that `chosen` selects, in addition to any existing
+    /// conditions.
     pub fn impose(&self, condition: Condition, chosen: impl Fn(usize, usize) -> bool) -> Imposed {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let mut before = Vec::new();
@@ -405,7 +414,7 @@ impl Links {
         Imposed { number, before }
     }
 
-    /// What happened on these links since the condition was imposed.
+    /// Returns the traffic on a condition's links since it was imposed.
     #[must_use]
     pub fn since(&self, imposed: &Imposed) -> Traffic {
         let mut sum = Traffic::default();
@@ -416,7 +425,7 @@ impl Links {
         sum
     }
 
-    /// Takes a condition back, and only this one.
+    /// Removes one condition, and leaves any others in place.
     pub fn lift(&self, imposed: &Imposed) {
         for ((from, to), _) in &imposed.before {
             let Some(link) = self.get(*from, *to) else { continue };

@@ -1,9 +1,9 @@
-//! Writes the history down while it happens.
+//! Records the history of a run as it happens.
 //!
-//! The time of an event is taken under the lock that orders the lines, so the file is sorted by
-//! time. An invocation is recorded before its request leaves and a return after its answer arrived:
-//! the recorded interval always contains the true one, so the checker never blames a cluster for an
-//! order that only the recorder saw.
+//! An event's time is read under the lock that orders the lines, so the file is sorted by time. An
+//! invocation is recorded before its request is sent, and a completion after its response has
+//! arrived. The recorded interval therefore always contains the true one, so the checker never
+//! reports a violation that is only an artifact of recording.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -18,27 +18,28 @@ use serde_json::Value;
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Completion {
-    /// It was done or its condition did not hold, and this came back.
+    /// The operation completed, or its condition did not hold. Contains the fields of the response.
     Done(Fields),
-    /// It certainly had no effect.
+    /// The operation certainly had no effect.
     NoEffect(String),
     /// The outcome is unknown.
     Unknown(String),
 }
 
 impl Completion {
-    /// Done, and nothing more to say.
+    /// Creates the completion of an operation that returns nothing.
     #[must_use]
     pub fn done() -> Self {
         Self::Done(Fields::new())
     }
 
-    /// Done, and this was read.
+    /// Creates the completion of a read that returned `value`.
     pub fn read(value: impl Into<Value>) -> Self {
         Self::Done(Fields::from_iter([("value".to_owned(), value.into())]))
     }
 
-    /// Its condition did not hold, and this was found instead (`None`: nothing).
+    /// Creates the completion of an operation whose condition did not hold. `old` is the value that
+    /// was found, or `None` if there was none.
     #[must_use]
     pub fn condition_failed(old: Option<i64>) -> Self {
         let fields = [("failed".to_owned(), true.into()), ("old".to_owned(), old.into())];
@@ -46,7 +47,7 @@ impl Completion {
     }
 }
 
-/// Writes the history down while it happens.
+/// Records one history to a file as it happens.
 pub struct Recorder {
     start: Instant,
     written: Mutex<Written>,
@@ -55,7 +56,7 @@ pub struct Recorder {
 struct Written {
     file: BufWriter<File>,
     lines: Vec<Line>,
-    /// The first error of the file; reported at the end, where the caller can handle it.
+    /// The first write error. It is reported at the end, where the caller can handle it.
     error: Option<io::Error>,
 }
 
@@ -69,7 +70,7 @@ impl Recorder {
         Self::create_at(path, Instant::now())
     }
 
-    /// Creates the file of a clock that was started before.
+    /// Creates the file, and measures times from an earlier `start`.
     ///
     /// # Errors
     ///
@@ -80,21 +81,22 @@ impl Recorder {
         Ok(Self { start, written: Mutex::new(written) })
     }
 
-    /// Nanoseconds since the start of the run; enough bits for 500 years.
+    /// Returns the nanoseconds since the start of the run. A `u64` is enough for 500 years.
     #[must_use]
     pub fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// An operation is about to be sent to `node`.
+    /// Records that an operation is about to be sent to `node`.
     pub fn invoke(&self, process: Process, node: usize, operation: &Operation) {
         self.operation(process, node, operation, |line| {
-            // What a read returns is not known yet; what a write writes is.
+            // An invocation has only the operation's arguments, such as the value to write. A
+            // read's result is not known yet.
             line.stage = Stage::Invoke;
         });
     }
 
-    /// An operation came to its end.
+    /// Records the completion of an operation.
     pub fn complete(&self, process: Process, node: usize, operation: &Operation, end: &Completion) {
         self.operation(process, node, operation, |line| match end {
             Completion::Done(fields) => {
@@ -112,7 +114,7 @@ impl Recorder {
         });
     }
 
-    /// A fault begins or ends, now.
+    /// Records that a fault begins or ends now.
     pub fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
         let mut written = self.lock();
         let time = self.now();
@@ -124,7 +126,7 @@ impl Recorder {
     ///
     /// # Errors
     ///
-    /// The first error of any write: a history with holes must not be judged.
+    /// Returns the first write error, because an incomplete history must not be checked.
     pub fn finish(&self) -> io::Result<Vec<Line>> {
         let mut written = self.lock();
         if let Some(error) = written.error.take() {
@@ -158,7 +160,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Written> {
-        // A client that panicked left whole lines behind.
+        // Ignore poisoning, because a client that panicked leaves only complete lines behind.
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -175,41 +177,42 @@ impl Written {
     }
 }
 
-/// The histories of all workloads of a run, on one clock: faults concern each of them.
+/// The histories of all workloads of a run. They share one clock, and every fault is recorded in
+/// each of them.
 pub struct Histories {
     start: Instant,
     recorders: Vec<Arc<Recorder>>,
 }
 
 impl Histories {
-    /// Creates these files.
+    /// Creates a history file at each of `paths`.
     ///
     /// # Errors
     ///
-    /// If one cannot be created.
+    /// If a file cannot be created.
     pub fn create(paths: &[PathBuf]) -> io::Result<Self> {
         let start = Instant::now();
         let create = |path: &PathBuf| Recorder::create_at(path, start).map(Arc::new);
         Ok(Self { start, recorders: paths.iter().map(create).collect::<Result<_, _>>()? })
     }
 
-    /// The history of the workload at this place.
+    /// Returns the recorder of the workload at index `place`.
     ///
     /// # Panics
     ///
-    /// If there is none.
+    /// If there is no such workload.
     #[must_use]
     pub fn of(&self, place: usize) -> Arc<Recorder> {
         Arc::clone(&self.recorders[place])
     }
 
-    /// Nanoseconds since the start of the run.
+    /// Returns the nanoseconds since the start of the run.
     #[must_use]
     pub fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// A fault begins or ends, now.
+    /// Records in every history that a fault begins or ends now.
     pub fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
         for recorder in &self.recorders {
             recorder.fault(kind, node, phase);

@@ -1,4 +1,4 @@
-//! The report of a run: one HTML file that needs nothing else, verdict first.
+//! The report of a run: one self-contained HTML file that starts with the verdict.
 
 #[doc(hidden)]
 pub mod availability;
@@ -26,13 +26,13 @@ use statistics::{
 pub struct Report<'a> {
     /// The headline.
     pub title: &'a str,
-    /// How to do it again.
+    /// The command that repeats the run.
     pub command: &'a str,
-    /// What everything random followed from.
+    /// The run's random seed.
     pub seed: u64,
     /// The verdict of each part.
     pub rows: &'a [Row],
-    /// Drawings of what went wrong, with a headline each.
+    /// The diagrams of violations, each with a headline.
     pub diagrams: &'a [(String, String)],
     /// The cluster run, if there was one.
     pub outcome: Option<&'a Outcome>,
@@ -47,7 +47,7 @@ pub fn write(path: &Path, report: &Report<'_>) -> io::Result<()> {
     fs::write(path, page(report).into_string())
 }
 
-/// The whole page.
+/// Renders the whole page.
 #[must_use]
 pub fn page(report: &Report<'_>) -> Markup {
     let verdict = overall(report.rows);
@@ -109,7 +109,7 @@ fn verdicts(rows: &[Row]) -> Markup {
     }
 }
 
-/// The headline figures.
+/// Renders the headline figures.
 fn figures(outcome: &Outcome) -> Markup {
     let buckets = buckets(&outcome.lines);
     let latencies = latencies_ns(&buckets);
@@ -159,7 +159,7 @@ fn charts(outcome: &Outcome) -> Markup {
     }
 }
 
-/// Availability in five-minute windows against the objective.
+/// Renders the availability in five-minute windows, compared with the objective.
 fn objective(outcome: &Outcome) -> Markup {
     let availability = Availability::of(&outcome.lines);
     html! {
@@ -189,7 +189,7 @@ fn objective(outcome: &Outcome) -> Markup {
     }
 }
 
-/// The share of acknowledged operations, window by window.
+/// Renders the share of acknowledged operations in each 5-second window.
 fn availability(outcome: &Outcome) -> Markup {
     let windows = windows(&outcome.lines);
     let share = |window: &Window| 100.0 * float(window.acknowledged) / float(window.ended.max(1));

@@ -29,55 +29,56 @@ use crate::workload::tokens::Tokens;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
 use crate::{encryption, validation};
 
-/// Everything that decides a run; the same plan with the same seed does the same.
+/// The complete configuration of a run. The same plan, including its seed, makes the same random
+/// choices.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The program of the node.
+    /// The path of the server program.
     pub server: PathBuf,
-    /// Where history, logs and data go.
+    /// The directory for histories, logs and data.
     pub directory: PathBuf,
     /// How long the load lasts.
     pub load_time: Duration,
-    /// How a leader makes sure of itself before a strong read.
+    /// How a leader confirms its leadership before a strong read.
     pub reads: Reads,
-    /// Which faults are injected.
+    /// The faults to inject.
     pub faults: Vec<Fault>,
     /// The random seed.
     pub seed: u64,
-    /// How the clients behave.
+    /// The number of clients, their rate and their timeout.
     pub load: Load,
-    /// What the clients do: several workloads share the cluster, the clients and the rate.
+    /// The workloads to run. They share the cluster, the clients and the rate.
     pub workloads: Vec<Kind>,
-    /// Whose API is spoken.
+    /// The API that the clients use.
     pub target: Target,
     /// How many objects a workload uses.
     pub size: Size,
     /// External servers. If there are none, the harness starts three nodes.
     pub endpoints: Vec<SocketAddr>,
-    /// Fewer faults void the run.
+    /// The minimum number of faults. A run that injects fewer is void.
     pub faults_min: usize,
 }
 
-/// What a run left behind.
+/// The results of a run.
 pub struct Outcome {
     /// The verdict of each part.
     pub rows: Vec<Row>,
-    /// Every line of all histories, in the order of time.
+    /// The lines of all histories, sorted by time.
     pub lines: Vec<Line>,
-    /// What each fault did.
+    /// The report on each injected fault.
     pub faults: Vec<FaultReport>,
-    /// How many operations ended in which way.
+    /// The number of operations with each outcome.
     pub counts: Counts,
-    /// What became of each workload.
+    /// The result of each workload.
     pub played: Vec<Played>,
 }
 
-/// What became of one workload.
+/// The result of one workload.
 #[derive(Clone, Debug)]
 pub struct Played {
-    /// What the clients did.
+    /// The kind of workload.
     pub kind: Kind,
-    /// How many operations ended in which way.
+    /// The number of operations with each outcome.
     pub counts: Counts,
     /// The invalid part of the history, if it has one.
     pub counterexample: Option<String>,
@@ -86,13 +87,13 @@ pub struct Played {
 }
 
 impl Outcome {
-    /// The verdict of the run.
+    /// Returns the overall verdict of the run.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         overall(&self.rows)
     }
 
-    /// The illegal parts of the histories, each with a headline.
+    /// Returns the invalid parts of the histories, each with a headline.
     #[must_use]
     pub fn counterexamples(&self) -> Vec<(String, String)> {
         let one = |played: &Played| {
@@ -104,7 +105,7 @@ impl Outcome {
 }
 
 impl Outcome {
-    /// What became of each workload, for machines.
+    /// Returns the result of each workload as JSON.
     #[must_use]
     pub fn documents(&self) -> Value {
         let one = |played: &Played| {
@@ -118,23 +119,26 @@ impl Outcome {
     }
 }
 
-/// Processes of one workload are numbered apart from those of another.
+/// The size of each workload's range of process ids, which keeps the ids of different workloads
+/// distinct.
 const PROCESSES_PER_WORKLOAD: u64 = 10_000_000;
 
-/// Runs a plan. What goes wrong with the *cluster* is a row of the outcome.
+/// Runs a plan. A failure of the *cluster* is not an error, but is reported as a row of the
+/// outcome.
 ///
 /// # Errors
 ///
-/// If the run cannot be set up: no directory, no port, a server that does not start.
+/// If the run cannot be set up, for example because the directory or a port is unavailable, or the
+/// server does not start.
 pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
     run_scenario(plan, &Scenario::default(), progress).await
 }
 
-/// Runs a plan as [`run`] does, in a scenario.
+/// Like [`run`], but with the additional settings and data of a scenario.
 ///
 /// # Errors
 ///
-/// As for [`run`].
+/// The same errors as [`run`].
 pub async fn run_scenario(
     plan: &Plan,
     scenario: &Scenario,
@@ -241,14 +245,15 @@ pub async fn run_scenario(
     Ok(outcome)
 }
 
-/// The lines that a scenario adds to each node's configuration.
+/// Returns the lines that a scenario adds to each node's configuration.
 fn node_settings(plan: &Plan, scenario: &Scenario) -> Result<String> {
     let recording = scenario.validates.then(|| validation::setting(&plan.directory));
     let key = scenario.encrypted.then(|| encryption::setting(&plan.directory)).transpose()?;
     Ok(recording.into_iter().chain(key).chain([scenario.settings()]).collect())
 }
 
-/// Starts list-append transactions on the table of `bank`, if that splits.
+/// Starts list-append transactions on the `bank` workload's table, if the run has that workload and
+/// its tables split.
 fn start_lists(plan: &Plan, scenario: &Scenario, apis: &[SocketAddr]) -> Result<Option<Lists>> {
     if scenario.partitions == 0 || !plan.workloads.contains(&Kind::Bank) {
         return Ok(None);
@@ -256,7 +261,8 @@ fn start_lists(plan: &Plan, scenario: &Scenario, apis: &[SocketAddr]) -> Result<
     Lists::start(plan.directory.join("history-list-append.jsonl"), apis, plan.seed).map(Some)
 }
 
-/// Starts clients with session tokens on the table of `sessions`, unless the server is an external one.
+/// Starts clients that use session tokens on the `sessions` workload's table, unless the server is
+/// external.
 async fn start_tokens(plan: &Plan, apis: &[SocketAddr]) -> Result<Option<Tokens>> {
     if !plan.endpoints.is_empty() || !plan.workloads.contains(&Kind::Sessions) {
         return Ok(None);
@@ -264,7 +270,8 @@ async fn start_tokens(plan: &Plan, apis: &[SocketAddr]) -> Result<Option<Tokens>
     Tokens::start(plan.directory.join("history-tokens.jsonl"), apis, plan.seed).await
 }
 
-/// Lets the tables split during the first two thirds of the load, or before it if the partitions are large.
+/// Grows the tables so that they split during the first two thirds of the load. If the scenario
+/// sets a partition size, they grow before the load instead.
 async fn start_growth(
     plan: &Plan,
     scenario: &Scenario,
@@ -284,8 +291,9 @@ async fn start_growth(
     Some(growth)
 }
 
-/// An external server may hold data of earlier runs, so this run is marked with its start time; ours
-/// start empty.
+/// Returns the prefix for this run's keys. An external server may hold data from earlier runs, so
+/// the prefix is then the run's start time. Nodes that the harness starts are empty, and need no
+/// prefix.
 fn prefix(plan: &Plan) -> String {
     if plan.endpoints.is_empty() {
         return String::new();
@@ -294,7 +302,7 @@ fn prefix(plan: &Plan) -> String {
     format!("{}-", since.as_millis())
 }
 
-/// Where the history of a workload goes.
+/// Returns the path of a workload's history file.
 fn history_path(plan: &Plan, kind: Kind) -> PathBuf {
     if plan.workloads.len() == 1 {
         return plan.directory.join("history.jsonl");
@@ -302,7 +310,8 @@ fn history_path(plan: &Plan, kind: Kind) -> PathBuf {
     plan.directory.join(format!("history-{kind}.jsonl"))
 }
 
-/// The name of a part of the verdict that concerns one workload.
+/// Returns the name of a verdict row about one workload, prefixed with the workload if the run has
+/// several.
 fn part(plan: &Plan, kind: Kind, name: &str) -> String {
     if plan.workloads.len() == 1 { name.to_owned() } else { format!("{kind}: {name}") }
 }
@@ -341,7 +350,7 @@ fn progress_of(workloads: &[Workload]) -> String {
     format!("{} operations acknowledged, {failed} failed, {unknown} unknown", grouped(acknowledged))
 }
 
-/// The cluster that these faults need.
+/// Returns the cluster setup that the plan's faults require.
 fn setup(plan: &Plan) -> Setup {
     let any = |test: fn(&Fault) -> bool| plan.faults.iter().any(test);
     Setup {
@@ -358,8 +367,8 @@ fn setup(plan: &Plan) -> Setup {
     }
 }
 
-/// Makes the directory, and removes what an earlier run left in it: only what a run makes, because
-/// the directory may hold the user's files.
+/// Creates the directory, and removes the files of an earlier run from it. Other files are left
+/// alone, because the directory may belong to the user.
 pub(crate) fn prepare(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
@@ -411,7 +420,7 @@ async fn load(
     }
 }
 
-/// With everything healed: all nodes follow one leader, and everything can be read.
+/// Heals all links, and checks that all nodes follow one leader and that every key can be read.
 async fn heal(
     cluster: &Cluster,
     workloads: &mut [Workload],
@@ -426,7 +435,8 @@ async fn heal(
     let settled_ms = settled.elapsed().as_millis();
     progress("load finished and faults healed; running the final reads");
     let mut keys = 0;
-    // A workload in which nothing succeeded is void, and failed reads would not make it a violation.
+    // Skip a workload in which nothing succeeded. It is already void, and failed reads should not
+    // turn that into a violation.
     for workload in workloads.iter_mut().filter(|it| it.counts().acknowledged > 0) {
         match workload.read_all(&cluster.apis()).await {
             Ok(count) => keys += count as u64,
@@ -440,7 +450,8 @@ async fn heal(
     Some(Row::new(PART, if keys == 0 { Verdict::Void } else { Verdict::Holds }, detail))
 }
 
-/// The nodes did nothing odd, and stop when asked.
+/// Stops the cluster, and returns a row that says whether the nodes behaved normally and shut down
+/// cleanly.
 pub(crate) async fn nodes_row(mut cluster: Cluster, surprises: &[String]) -> Option<Row> {
     const PART: &str = "nodes behave";
     let mut anomalies = cluster.unexpected_exits();
@@ -480,7 +491,8 @@ fn operations_row(plan: &Plan, workload: &Workload) -> Row {
     Row::new(part(plan, kind, "operations"), verdict, detail)
 }
 
-/// What needs no checker.
+/// Returns a row for the violations that the workload detected by itself, without the history
+/// checker.
 fn complaints_row(plan: &Plan, workload: &Workload) -> Option<Row> {
     let complaints = workload.complaints();
     if complaints.is_empty() {
@@ -494,7 +506,8 @@ fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> 
     faults_verdict(&plan.faults, plan.faults_min, planned, faults)
 }
 
-/// Whether at least `least` of the `wanted` faults were injected, and each had an effect.
+/// Returns a row that says whether at least `least` faults were injected, and whether each had an
+/// effect.
 pub(crate) fn faults_verdict(
     wanted: &[Fault],
     least: usize,

@@ -1,4 +1,5 @@
-//! Scenarios: how a run's cluster is configured, and what it holds beside the data of the workloads.
+//! Scenarios, which determine how a run's cluster is configured, and what data it holds besides
+//! that of the workloads.
 
 pub(crate) mod large_tables;
 pub(crate) mod partitions;
@@ -8,16 +9,18 @@ use std::process::{Command, Stdio};
 
 use crate::cluster::{NODES, NODES_WITH_PARTITIONS};
 
-/// What a run adds to its [`crate::run::Plan`]. The default adds nothing: one group, and default settings.
+/// Additional settings for a [`crate::run::Plan`]. The default adds nothing, and gives one group
+/// with default settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scenario {
     /// Each node runs several groups, and each table is larger than the node's memory budget.
     pub large_tables: bool,
-    /// If not 0, the cluster has five nodes in three zones and two routers, and each table grows to so many
-    /// partitions during the load.
+    /// If nonzero, the cluster has five nodes in three zones and two routers, and each table grows
+    /// to this many partitions during the load.
     pub partitions: usize,
-    /// The size at which those partitions split. If it is given, the tables grow before the load.
+    /// The size at which partitions split. If it is set, the tables grow before the load instead of
+    /// during it.
     pub partition_bytes: Option<u64>,
     /// The nodes write full flight recordings, which are joined and validated after the run.
     pub validates: bool,
@@ -26,7 +29,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// The lines that it adds to each node's configuration.
+    /// Returns the lines that the scenario adds to each node's configuration.
     pub(crate) fn settings(&self) -> String {
         let large = self.large_tables.then(large_tables::settings);
         let split = (self.partitions > 0).then(|| partitions::settings(self.split_bytes()));
@@ -41,7 +44,8 @@ impl Scenario {
         if self.partitions > 0 { NODES_WITH_PARTITIONS } else { NODES }
     }
 
-    /// Whether a server knows the settings that it needs. An earlier release does not.
+    /// Returns whether a server supports the settings that the scenario needs, which an earlier
+    /// release may not.
     #[must_use]
     pub fn is_supported_by(&self, server: &Path) -> bool {
         let help = Command::new(server).args(["serve", "--help"]).stdin(Stdio::null()).output();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringleader_client::{Client, Outcome, Status};
 use serde_json::{Value, json};
 
-/// The arguments of a member: its peers reach it at its address in `group`.
+/// Returns the command-line arguments of a member. Its peers reach it at its address in `group`.
 pub(super) fn arguments(
     id: usize,
     data: &Path,
@@ -28,7 +28,7 @@ pub(super) fn arguments(
         ("initial-cluster", members.join(",")),
         ("initial-cluster-token", "jepsen".to_owned()),
         ("initial-cluster-state", "new".to_owned()),
-        // Ringleader's defaults, so that recovery times are comparable.
+        // Use Ringleader's default timeouts, so that recovery times are comparable.
         ("heartbeat-interval", "50".to_owned()),
         ("election-timeout", "300".to_owned()),
         ("logger", "zap".to_owned()),
@@ -42,7 +42,7 @@ fn name(id: usize) -> String {
     format!("n{id}")
 }
 
-/// What a member says of itself, if it answers soon.
+/// Returns a member's status, if it answers within `time_limit`.
 pub(super) async fn status(api: SocketAddr, time_limit: Duration) -> Option<Status> {
     let mut client = Client::new(api, time_limit);
     let own = answer(client.post("/v3/maintenance/status", &json!({})).await)?;
@@ -57,7 +57,8 @@ fn answer(outcome: Outcome<Value>) -> Option<Value> {
     }
 }
 
-/// Members name each other by numbers that follow from their addresses; a list says which is whose.
+/// Converts etcd's status and member list into a `Status`. Members identify each other by ids
+/// derived from their addresses, so the member list is needed to map those ids to node indexes.
 fn read(own: &Value, members: &Value) -> Option<Status> {
     let number = |value: &Value| value.as_str().unwrap_or("0").parse::<u64>().ok();
     let place = |member: &Value| {
@@ -84,7 +85,7 @@ mod tests {
         assert_eq!((follower.id, follower.leader, follower.term), (1, Some(0), 4));
         assert_eq!(follower.role, "follower");
         assert_eq!(read(&own(json!("9")), &members).unwrap().role, "leader");
-        // A number that is zero is left out: there is no leader.
+        // etcd omits fields that are zero, so a missing `leader` means that there is no leader.
         assert_eq!(read(&own(Value::Null), &members).unwrap().leader, None);
     }
 

@@ -1,8 +1,8 @@
 //! Runs each node in its own network namespace, joined by a bridge. Taking a node's interface down
 //! drops all of its packets silently.
 //!
-//! This needs root and `ip` (iproute2). Each bridge is labelled with its owner's process id, so a later
-//! run can remove what a killed harness left behind.
+//! This needs root and `ip` (iproute2). Each bridge is labeled with its owner's process id, so that
+//! a later run can remove what a killed harness left behind.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,12 +10,13 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Where the nodes listen; each has all ports to itself.
+/// The ports on which nodes listen for clients and for peers. They can be fixed, because each node
+/// has its own address.
 const API: u16 = 8_000;
 const PEER: u16 = 7_000;
-/// Networks `10.213.N.0/24`, so many at a time.
+/// The number of networks `10.213.N.0/24` that can be in use at once.
 const NETWORKS: u8 = 250;
-/// What a bridge says of its owner, before the number of the process.
+/// The prefix of a bridge's alias, which is followed by the owner's process id.
 const OWNER: &str = "jepsen ";
 
 /// A network and the namespaces on it. Dropping it removes them.
@@ -30,14 +31,14 @@ impl Namespaces {
     ///
     /// # Errors
     ///
-    /// Without the privilege or the program for it.
+    /// If the process lacks the privileges, or `ip` is not installed.
     pub(super) fn make(nodes: usize) -> Result<Self> {
         remove_orphans();
         let number = (0..NETWORKS).find(|number| !has_bridge(*number));
         let number = number.context("every network of the harness is taken")?;
         let bridge = bridge(number);
         ip(&["link", "add", &bridge, "type", "bridge"]).context("a network of its own")?;
-        // From here on dropping it cleans up.
+        // From here on, dropping `made` cleans up after an error.
         let made = Self { number, nodes };
         ip(&["link", "set", &bridge, "alias", &format!("{OWNER}{}", std::process::id())])?;
         ip(&["addr", "add", &format!("10.213.{number}.254/24"), "dev", &bridge])?;
@@ -56,13 +57,13 @@ impl Namespaces {
         Ok(made)
     }
 
-    /// Where the clients of a node connect.
+    /// Returns the address to which a node's clients connect.
     #[must_use]
     pub(super) fn api(&self, node: usize) -> SocketAddr {
         self.at(node, API)
     }
 
-    /// Where the peers of a node connect.
+    /// Returns the address to which a node's peers connect.
     #[must_use]
     pub(super) fn peer(&self, node: usize) -> SocketAddr {
         self.at(node, PEER)
@@ -73,22 +74,23 @@ impl Namespaces {
         SocketAddr::from(([10, 213, self.number, host], port))
     }
 
-    /// What comes before the program of a node, so that it runs there.
+    /// Returns the command prefix that runs a program in a node's namespace.
     #[must_use]
     pub(super) fn runner(&self, node: usize) -> Vec<String> {
         ["ip", "netns", "exec", &self.name(node)].map(str::to_owned).into()
     }
 
-    /// Pulls a node's plug, or puts it back.
+    /// Brings a node's network interface up if `is_in` is true, and otherwise takes it down.
     ///
     /// # Errors
     ///
-    /// If it cannot be done.
+    /// If the `ip` command fails.
     pub(super) fn plug(&self, node: usize, is_in: bool) -> Result<()> {
         ip(&["link", "set", &self.name(node), if is_in { "up" } else { "down" }])
     }
 
-    /// Names a namespace, and the end of its cable at the bridge.
+    /// Returns the name of a node's namespace, which is also the name of its interface on the
+    /// bridge.
     fn name(&self, node: usize) -> String {
         format!("{}-{node}", bridge(self.number))
     }
@@ -108,7 +110,7 @@ fn has_bridge(number: u8) -> bool {
     Path::new("/sys/class/net").join(bridge(number)).exists()
 }
 
-/// Removes networks whose process is gone.
+/// Removes the networks whose owner process no longer exists.
 fn remove_orphans() {
     for number in (0..NETWORKS).filter(|number| has_bridge(*number)) {
         let alias = Path::new("/sys/class/net").join(bridge(number)).join("ifalias");
@@ -120,7 +122,7 @@ fn remove_orphans() {
     }
 }
 
-/// What is not there need not go.
+/// Removes a network's namespaces and its bridge, ignoring any that do not exist.
 fn remove(number: u8, nodes: usize) {
     let bridge = bridge(number);
     for node in 0..nodes {

@@ -1,4 +1,4 @@
-//! One node as a process: its configuration file, and starting, signalling and stopping it.
+//! One node as a process: writing its configuration file, and starting, signaling and stopping it.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -21,18 +21,20 @@ use tokio::time::timeout;
 use super::{Injection, Make, Reads, Setup, etcd, status_of};
 use crate::flight;
 
-/// How long a node may take from its start to its ready line: it reads its log back.
+/// The maximum time from a node's start to its ready line, which includes reading its log back from
+/// disk.
 const START_MAX: Duration = Duration::from_secs(20);
-/// Exit code of a node whose storage failed or does not hold what it must.
+/// The exit code of a node whose storage has failed or is missing required data.
 const STORAGE_FAILED: i32 = 4;
 /// How long a node may take to stop when asked.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// An etcd member tries to transfer leadership before it stops, even when all members stop.
+/// The time that an etcd member may take to stop. It is longer, because a member tries to transfer
+/// leadership first, even when all members are stopping.
 const ETCD_STOP_MAX: Duration = Duration::from_secs(30);
-/// How long a node may take to tell its status before it counts as not answering.
+/// The time after which a node that has not returned its status counts as not answering.
 const STATUS_MAX: Duration = Duration::from_millis(300);
 
-/// How often a node that says nothing when it is ready is asked.
+/// The interval for polling the status of a starting etcd member, which prints no ready line.
 const STATUS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One node as a process.
@@ -40,31 +42,33 @@ pub struct Node {
     id: usize,
     make: Make,
     server: PathBuf,
-    /// What starts the program, if it does not start itself, with arguments.
+    /// A wrapper command, with its arguments, that runs the server. Empty if the server is run
+    /// directly.
     runner: Vec<String>,
-    /// What the program is started with.
+    /// The server's command-line arguments.
     arguments: Vec<String>,
     log: PathBuf,
     api: SocketAddr,
     data: PathBuf,
-    /// Its orders, if it can be given any.
+    /// The faults injected into the node, if it was started with fault injection.
     orders: Option<Orders>,
-    /// Whether it was ever started. Only the first start makes a store: a node that lost its own
-    /// must not come back as if it had promised nothing.
+    /// Whether the node has been started before. Only the first start may create a store, because a
+    /// node that has lost its store must not rejoin as if it had never made any promises.
     born: bool,
     process: Option<Child>,
-    /// Closing it stops the process. It is kept outside `Child`, because `wait` would close it.
+    /// The process's standard input. Closing it stops the process. It is kept outside `Child`,
+    /// because `wait` would close it.
     stdin: Option<ChildStdin>,
-    /// Present from the start of the process to its ready line.
+    /// The process's standard output, held from its start until its ready line has been read.
     starting: Option<BufReader<ChildStdout>>,
 }
 
 /// The faults injected into a node, possibly by several nemeses.
 struct Orders {
     path: PathBuf,
-    /// How often they were changed.
+    /// The number of times that the faults have been changed.
     number: u64,
-    /// Keys of the file with their values.
+    /// The keys and values of the fault file.
     given: BTreeMap<&'static str, String>,
 }
 
@@ -79,8 +83,9 @@ impl Orders {
 }
 
 impl Node {
-    /// Writes the configuration of a node that listens for clients and peers, and dials its peers at
-    /// `group`; starts nothing. `runner` comes before the program.
+    /// Writes a node's configuration without starting it. The node listens for clients on `api` and
+    /// for peers on `peer`, and dials its peers at the addresses in `group`. `runner` is a wrapper
+    /// command for the server.
     ///
     /// # Errors
     ///
@@ -103,8 +108,8 @@ impl Node {
                 fs::write(&config, text)
                     .with_context(|| format!("cannot write {}", config.display()))?;
                 let config = config.to_str().context("the directory has no UTF-8 name")?;
-                // Its standard input ends when we do, however we do: no node outlives a harness that
-                // was killed.
+                // With `--stop-with-stdin`, the node stops when its standard input closes. That
+                // happens however the harness exits, so no node outlives a harness that was killed.
                 ["serve", "--config", config, "--stop-with-stdin", "--replay-flight"]
                     .map(str::to_owned)
                     .into()
@@ -139,8 +144,8 @@ impl Node {
         Ok(node)
     }
 
-    /// A process of the server's program that no configuration lists: a router, or a node that joins. Its
-    /// log has this name. Nothing is started.
+    /// Prepares, but does not start, a server process that is not in the initial configuration: a
+    /// router, or a node that joins. Its log file is named after `name`.
     pub(super) fn other(setup: &Setup, name: &str, api: SocketAddr, arguments: &[&str]) -> Self {
         let own = ["--api-address", &api.to_string(), "--stop-with-stdin"];
         Self {
@@ -160,36 +165,37 @@ impl Node {
         }
     }
 
-    /// Deletes the store of a node that does not run, so that its next start makes a new one.
+    /// Deletes the store of a stopped node, so that its next start creates a new one.
     pub(crate) fn wipe(&mut self) -> Result<()> {
         self.born = false;
         fs::remove_dir_all(&self.data).with_context(|| format!("cannot wipe node {}", self.id))
     }
 
-    /// Where its clients connect.
+    /// Returns the address to which the node's clients connect.
     #[must_use]
     pub fn api(&self) -> SocketAddr {
         self.api
     }
 
-    /// Where its log goes.
+    /// Returns the path of the node's log file.
     #[must_use]
     pub fn log(&self) -> &Path {
         &self.log
     }
 
-    /// Where its log and tree are.
+    /// Returns the node's data directory, which holds its Raft log and its tree.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Tells it to have a fault from now on, beside those that it has: a key of its file, and its value.
-    /// Returns the number by which its status says that it is in force.
+    /// Injects a fault by setting `key` to `value` in the node's fault file, in addition to any
+    /// existing faults. Returns the file's new sequence number, which appears in the node's status
+    /// once the fault is in effect.
     ///
     /// # Errors
     ///
-    /// If it was not started to have any, or the file cannot be written.
+    /// If the node was not started with fault injection, or the file cannot be written.
     pub fn give_order(&mut self, key: &'static str, value: String) -> Result<u64> {
         self.change_orders(|given| drop(given.insert(key, value)))
     }
@@ -198,7 +204,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// As for [`Self::give_order`].
+    /// The same errors as [`Self::give_order`].
     pub fn take_back_order(&mut self, key: &'static str) -> Result<u64> {
         self.change_orders(|given| drop(given.remove(key)))
     }
@@ -219,13 +225,13 @@ impl Node {
         Ok(orders.number)
     }
 
-    /// Whether its process was started and not killed since.
+    /// Returns whether the node's process has been started and has not been killed since.
     #[must_use]
     pub fn runs(&self) -> bool {
         self.process.is_some()
     }
 
-    /// Its status, if it answers soon.
+    /// Returns the node's status, if it answers within `STATUS_MAX`.
     pub async fn status(&self) -> Option<Status> {
         match self.make {
             Make::Ringleader => status_of(self.api, STATUS_MAX).await,
@@ -233,7 +239,8 @@ impl Node {
         }
     }
 
-    /// Starts the process, and says which it is; [`Node::ready`] waits for it.
+    /// Starts the process, and returns its process id. Use [`Node::ready`] to wait until it is
+    /// ready.
     pub(super) fn spawn(&mut self) -> Result<u32> {
         let opened = OpenOptions::new().create(true).append(true).open(&self.log);
         let mut log = opened.with_context(|| format!("cannot write {}", self.log.display()))?;
@@ -265,7 +272,7 @@ impl Node {
         Ok(number)
     }
 
-    /// Waits for the line by which a started node says that it is ready.
+    /// Waits until a started node prints its ready line or, for etcd, answers a status request.
     pub(super) async fn ready(&mut self) -> Result<()> {
         let Some(mut lines) = self.starting.take() else { return Ok(()) };
         let ready = async {
@@ -292,7 +299,7 @@ impl Node {
             let last = self.last_words();
             bail!("node {} did not start: {error}; the end of its log: {last}", self.id);
         }
-        // Whatever it prints later must not fill the pipe and block it.
+        // Keep draining standard output, so that a full pipe never blocks the node.
         tokio::spawn(async move {
             let mut line = String::new();
             while matches!(lines.read_line(&mut line).await, Ok(1..)) {
@@ -302,20 +309,20 @@ impl Node {
         Ok(())
     }
 
-    /// Sends `kill -9`; [`Node::killed`] waits for the death.
+    /// Sends `kill -9` to the process. Use [`Node::killed`] to wait for it to exit.
     ///
     /// # Errors
     ///
-    /// If it does not run.
+    /// If the node is not running.
     pub fn kill(&mut self) -> Result<()> {
         self.signal(Signal::KILL)
     }
 
-    /// Waits until the process is dead by our hand.
+    /// Waits until the process has exited, and checks that `kill -9` ended it.
     ///
     /// # Errors
     ///
-    /// If it did not run or died of something else before.
+    /// If the node was not running, or had already exited for another reason.
     pub async fn killed(&mut self) -> Result<()> {
         let status = self.wait().await?;
         self.process = None;
@@ -325,12 +332,12 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until the process has ended by itself because its storage failed: exit code 4. Returns
-    /// the reason that it gave; `None` if it still runs after `time_limit`.
+    /// Waits for the process to exit on its own with code 4, which means that its storage failed.
+    /// Returns the reason that it logged, or `None` if it is still running after `time_limit`.
     ///
     /// # Errors
     ///
-    /// If it did not run, ended otherwise, or gave no reason.
+    /// If the node was not running, exited in another way, or logged no reason.
     pub async fn storage_failed(&mut self, time_limit: Duration) -> Result<Option<String>> {
         let Ok(status) = timeout(time_limit, self.wait()).await else { return Ok(None) };
         let status = status?;
@@ -345,31 +352,32 @@ impl Node {
         Ok(Some(said))
     }
 
-    /// Starts a process that does not run. Says why if it refuses because of what its disk holds.
+    /// Starts a stopped node. If the node refuses to start because of the contents of its disk,
+    /// returns the reason.
     ///
     /// # Errors
     ///
-    /// If it neither starts nor refuses for that reason.
+    /// If the node fails to start for any other reason.
     pub async fn start_or_refuse(&mut self) -> Result<Option<String>> {
         self.spawn()?;
         let Err(error) = self.ready().await else { return Ok(None) };
         self.storage_failed(STOP_MAX).await?.map(Some).ok_or(error)
     }
 
-    /// Stops the process where it stands.
+    /// Pauses the process with `SIGSTOP`.
     ///
     /// # Errors
     ///
-    /// If it does not run.
+    /// If the node is not running.
     pub fn pause(&mut self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets a paused process go on.
+    /// Resumes a paused process.
     ///
     /// # Errors
     ///
-    /// If it does not run.
+    /// If the node is not running.
     pub fn resume(&mut self) -> Result<()> {
         self.signal(Signal::CONT)
     }
@@ -378,7 +386,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// If it does not run, does not stop in time, or ends with anything but exit code 0.
+    /// If the node is not running, does not stop in time, or exits with a code other than 0.
     pub async fn stop(&mut self) -> Result<()> {
         if self.process.is_none() {
             bail!("node {} does not run", self.id);
@@ -405,7 +413,7 @@ impl Node {
         };
         self.process = None;
         let status = status?;
-        // etcd puts its things in order, and then lets the signal end it.
+        // After cleaning up, etcd lets the signal terminate it, so that counts as a clean stop.
         let signalled = self.make == Make::Etcd && status.signal() == Some(Signal::TERM.as_raw());
         if !status.success() && !signalled {
             bail!("node {} was asked to stop and ended with {status}", self.id);
@@ -413,7 +421,7 @@ impl Node {
         Ok(())
     }
 
-    /// The exit status, if the process exited by itself.
+    /// Describes how the process exited, if it has exited on its own.
     pub(super) fn deserted(&mut self) -> Option<String> {
         let status = self.process.as_mut()?.try_wait().ok()??;
         self.process = None;
@@ -446,7 +454,7 @@ impl Node {
         Some(format!("a replica of node {} halted: {cause}", self.id))
     }
 
-    /// The last line of its log.
+    /// Returns the last line of the node's log file.
     fn last_words(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let log = String::from_utf8_lossy(&log);
@@ -454,7 +462,8 @@ impl Node {
     }
 }
 
-/// The position of the node with this id, among the `count` nodes of the run in `directory`.
+/// Returns the index of the node that has this id, among the `count` nodes of the run in
+/// `directory`.
 pub(super) fn position(directory: &Path, count: usize, id: u64) -> Option<usize> {
     let new_id = |at: usize| {
         let text = fs::read_to_string(directory.join(format!("data-{at}/joined.toml"))).ok()?;
@@ -464,8 +473,9 @@ pub(super) fn position(directory: &Path, count: usize, id: u64) -> Option<usize>
     first.or_else(|| (0..count).find(|&at| new_id(at) == Some(id)))
 }
 
-/// Has the kernel kill a program when this one is gone, where `setpriv` (util-linux) can ask for that.
-/// It replaces itself, so the process is the program's.
+/// Returns a wrapper command that makes the kernel kill a program when the harness exits, or an
+/// empty list if `setpriv` (util-linux) is not installed. `setpriv` replaces itself with the
+/// program, so the process id is the program's.
 fn dying_with_us() -> Vec<String> {
     let has = |folder: PathBuf| folder.join("setpriv").is_file();
     if !env::var_os("PATH").is_some_and(|path| env::split_paths(&path).any(has)) {
@@ -482,7 +492,7 @@ fn configuration(
     group: &[SocketAddr],
     reads: Reads,
 ) -> String {
-    // A path is data: quoted as TOML wants it.
+    // Quote and escape the path as a TOML string.
     let data = toml::Value::from(data.to_string_lossy().into_owned());
     let mut text = format!(
         "id = {id}\ndata_dir = {data}\napi_address = \"{api}\"\npeer_address = \"{peer}\"\n"

@@ -1,8 +1,8 @@
-//! Free ports that stay free while a node is down.
+//! Finds free ports that stay free while a node is down.
 //!
-//! A port of the ephemeral range may become the *source* port of any connection on this machine
-//! while its node is dead, and then the node cannot come back; worse, a client that dials it can
-//! be connected to itself. So ports are taken from below that range.
+//! While a node is down, a port in the ephemeral range may become the *source* port of any
+//! connection on this machine, and the node then cannot restart. Worse, a client that dials such a
+//! port can end up connected to itself. Ports are therefore taken from below that range.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,19 +11,19 @@ use anyhow::{Result, bail};
 
 use crate::generator::Random;
 
-/// Ports tried are `FIRST..FIRST + COUNT`; the ephemeral range begins at 32768 on Linux, at 49152
-/// elsewhere.
+/// Ports are chosen from `FIRST..FIRST + COUNT`. The ephemeral range begins at 32768 on Linux, and
+/// at 49152 elsewhere.
 const FIRST: u16 = 20_000;
 const COUNT: u16 = 12_000;
 const _: () = assert!(FIRST + COUNT < 32_768);
 
-/// This many different free addresses on the loopback interface.
+/// Returns `count` distinct free addresses on the loopback interface.
 pub(crate) fn free(count: usize) -> Result<Vec<SocketAddr>> {
     // Two runs that start at the same time must not try the same ports in the same order.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = u64::from(now.subsec_nanos()) << 32 | u64::from(std::process::id());
     let mut random = Random::new(seed);
-    // Held until all are found, so that no port is found twice.
+    // Keep each port bound until all are found, so that none is picked twice.
     let mut held: Vec<TcpListener> = Vec::new();
     for _ in 0..COUNT {
         if held.len() == count {

@@ -25,7 +25,7 @@ pub(crate) struct NodeView {
     pub(crate) state: String,
     pub(crate) health: String,
     pub(crate) api_address: String,
-    /// In how many groups it is a member.
+    /// The number of groups of which the node is a member.
     pub(crate) replicas: usize,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Partition {
     pub(crate) end: String,
     pub(crate) bytes: u64,
     pub(crate) leader: Option<u64>,
-    /// Its voters.
+    /// The partition's voting replicas.
     pub(crate) replicas: Vec<Replica>,
 }
 
@@ -48,7 +48,8 @@ pub(crate) struct Replica {
 }
 
 impl Partition {
-    /// Whether it has a leader and exactly three voters, all with a full copy.
+    /// Returns whether the partition has a leader and exactly three voters, each with a full copy
+    /// of the data.
     pub(crate) fn is_whole(&self) -> bool {
         let is_storage = |it: &Replica| it.kind == "storage";
         self.leader.is_some() && self.replicas.len() == 3 && self.replicas.iter().all(is_storage)
@@ -56,7 +57,7 @@ impl Partition {
 }
 
 impl View {
-    /// The answer of the first of these nodes that gives one.
+    /// Fetches the view from the first of these nodes that answers.
     pub(crate) async fn fetch(apis: &[SocketAddr]) -> Option<Self> {
         for &api in apis {
             let body = http::get(api, "/ringleader/cluster", REQUEST_MAX).await;
@@ -67,7 +68,8 @@ impl View {
         None
     }
 
-    /// Waits for a view that passes a test. `wanted` says what that means.
+    /// Polls until a view satisfies `test`. `wanted` describes the condition, for the error message
+    /// on timeout.
     pub(crate) async fn until(
         apis: &[SocketAddr],
         (wanted, time_limit): (&str, Duration),
@@ -90,20 +92,22 @@ impl View {
         self.nodes.iter().find(|it| it.id == id)
     }
 
-    /// The newest node with this API address. A node that loses its data keeps its address and gets a higher id.
+    /// Returns the newest node with this API address. A node that loses its data keeps its address,
+    /// but gets a higher id.
     pub(crate) fn node_at(&self, api: SocketAddr) -> Option<&NodeView> {
         let address = api.to_string();
         self.nodes.iter().filter(|it| it.api_address == address).max_by_key(|it| it.id)
     }
 
-    /// The position in `apis` and the id of the first node from `first` on that holds a replica.
+    /// Finds the first node that holds a replica, starting at index `first` of `apis` and wrapping
+    /// around. Returns its index and its id.
     pub(crate) fn busy_node(&self, apis: &[SocketAddr], first: usize) -> Result<(usize, u64)> {
         let busy = |at: usize| Some((at, self.node_at(apis[at]).filter(|it| it.replicas > 0)?.id));
         let found = (first..first + apis.len()).map(|it| it % apis.len()).find_map(busy);
         found.with_context(|| format!("no node holds a replica: {}", self.summary()))
     }
 
-    /// The partitions of a table without those of its indexes, in token order.
+    /// Returns the partitions of a table in token order, excluding those of its indexes.
     pub(crate) fn of_table(&self, table: &str) -> impl Iterator<Item = &Partition> {
         self.partitions.iter().filter(move |it| it.table == table && it.index.is_none())
     }

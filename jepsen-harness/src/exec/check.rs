@@ -20,14 +20,15 @@ use crate::judge::{self, Judgement, SEARCH_MAX, converted};
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::{Counts, Question};
 
-/// A level that a workload can be checked at, by its name in `lincheck`.
+/// A consistency or isolation level at which a workload can be checked, identified by its name in
+/// `lincheck`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Level {
     pub(super) name: &'static str,
 }
 
 impl Level {
-    /// The level of that name, or the workload's default.
+    /// Looks up a workload's level by name, or returns its default level if `name` is `None`.
     pub(super) fn of(workload: Workload, name: Option<&str>) -> Result<Self> {
         let names: Vec<&'static str> = match workload.data {
             Data::Registers | Data::Items => {

@@ -1,5 +1,5 @@
-//! One client program: a request on its standard input, and a reply on its standard output, each one
-//! line of JSON.
+//! Drives one client program. Each request is one line of JSON on its standard input, and each
+//! reply is one line of JSON on its standard output.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -19,7 +19,8 @@ use crate::generator::Operation;
 use crate::history::{Fields, Function};
 use crate::recorder::Completion;
 
-/// The longest reply, and how much of a text an error quotes.
+/// The maximum size of a reply. `QUOTED_MAX` is the number of characters of a text that an error
+/// message quotes.
 const REPLY_BYTES_MAX: u64 = 16 << 20;
 const QUOTED_MAX: usize = 200;
 
@@ -33,7 +34,7 @@ pub(super) struct Client {
     last_id: u64,
 }
 
-/// What a reply says.
+/// A parsed reply from a client program.
 #[derive(Debug, PartialEq)]
 pub(super) enum Reply {
     Completion(Completion),
@@ -50,7 +51,7 @@ impl Client {
         time_limit: Duration,
     ) -> Result<Self> {
         let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-        // A reply that stays in a buffer would look like a hang.
+        // Disable Python's output buffering, because a buffered reply would look like a hang.
         command
             .env("PYTHONUNBUFFERED", "1")
             .stdin(Stdio::piped())
@@ -130,7 +131,7 @@ fn quoted(text: &str) -> String {
     if start.len() < text.len() { start + ".." } else { start }
 }
 
-/// Reads a reply, or says what was expected instead.
+/// Parses a reply. On error, returns a description of what was expected instead.
 fn reply(line: &[u8], id: u64, operation: &Operation, data: Data) -> Result<Reply, String> {
     let Ok(Value::Object(reply)) = serde_json::from_slice(line) else {
         return Err("one JSON object on each line; write logs to standard error".to_owned());
@@ -151,7 +152,7 @@ fn reply(line: &[u8], id: u64, operation: &Operation, data: Data) -> Result<Repl
     }))
 }
 
-/// The fields of an `ok` that belong in the history.
+/// Extracts the fields of an `ok` reply that belong in the history.
 fn answer(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, String> {
     let is_conditional = matches!(operation.f, Function::Cas | Function::PutIf);
     let is_refused = match reply.get("failed") {
@@ -217,7 +218,8 @@ fn is_list(value: &Value) -> bool {
     value.as_array().is_some_and(|elements| !elements.contains(&Value::Null))
 }
 
-/// The steps of a transaction's reply, which must be those of its request.
+/// Returns the steps of a transaction's reply, after checking that they match the steps of its
+/// request.
 fn steps<'a>(
     reply: &'a Fields,
     operation: &Operation,
@@ -298,7 +300,8 @@ mod tests {
         for data in [Data::Counters, Data::Sets, Data::GrowingSets] {
             assert_eq!(read(line, &get, data), Ok(Reply::Garbage("k returned \"x\"".to_owned())));
         }
-        // A register can hold anything, so the checker finds this one.
+        // A register can hold any value, so this wrong value is left for the history checker to
+        // find.
         assert_eq!(read(line, &get, Data::Registers), Ok(Reply::Completion(Completion::read("x"))));
     }
 }

@@ -12,7 +12,8 @@ use serde::Deserialize;
 use super::check::Level;
 use super::workload::Workload;
 
-/// Each pair of nodes has two links, and each link a listening socket.
+/// The maximum number of nodes. It is limited because each pair of nodes has two links, and each
+/// link needs a listening socket.
 const NODES_MAX: usize = 25;
 
 #[derive(Debug, Deserialize)]
@@ -20,17 +21,17 @@ const NODES_MAX: usize = 25;
 pub(super) struct Config {
     #[serde(default = "one")]
     pub(super) nodes: usize,
-    /// The faults of a run that names none.
+    /// The default faults, for a run that specifies none.
     pub(super) faults: Option<String>,
     pub(super) node: Node,
     pub(super) client: Client,
-    /// The level of each workload that is not checked at its default.
+    /// The level at which to check each workload, where it differs from the workload's default.
     #[serde(default)]
     pub(super) levels: BTreeMap<String, String>,
-    /// Further variables for every command.
+    /// Additional environment variables for every command.
     #[serde(default)]
     pub(super) env: BTreeMap<String, String>,
-    /// The directory of the file, in which every command runs.
+    /// The directory that contains the configuration file. Every command runs in it.
     #[serde(skip)]
     pub(super) directory: PathBuf,
 }
@@ -41,7 +42,7 @@ pub(super) struct Node {
     pub(super) setup: Option<String>,
     pub(super) start: String,
     pub(super) ready: Option<String>,
-    /// Runs once, as a command of node 0, when every node is ready for the first time.
+    /// A command that runs once, in node 0's environment, when all nodes are first ready.
     pub(super) init: Option<String>,
     pub(super) leader: Option<String>,
     pub(super) on_fault: Option<String>,
@@ -51,20 +52,23 @@ pub(super) struct Node {
     /// How long a replica may lag behind after the load.
     #[serde(default = "ten")]
     pub(super) lag_seconds: u16,
-    /// How many nodes must serve their clients after the last fault. By default as many as before the first.
+    /// How many nodes must serve their clients after the last fault. The default is as many as
+    /// served before the first fault.
     pub(super) serving: Option<usize>,
     #[serde(default)]
     pub(super) stop_signal: StopSignal,
     pub(super) ports: Option<Vec<u16>>,
     pub(super) peer_ports: Option<Vec<u16>>,
-    /// Further ports on which nodes reach each other, by name. An empty list stands for free ports.
+    /// Additional ports on which nodes reach each other, by name. If a list is empty, free ports
+    /// are chosen.
     #[serde(default)]
     pub(super) more_peer_ports: BTreeMap<String, Vec<u16>>,
     #[serde(default)]
     pub(super) peers_use_client_port: bool,
     #[serde(default)]
     pub(super) shared_addresses: bool,
-    /// A part of the path of the node's log, for the faults that damage it.
+    /// A substring of the path of the node's log file, which identifies that file for the faults
+    /// that damage it.
     pub(super) log_file: Option<String>,
     /// The user that runs the node's commands if the harness is root.
     pub(super) user: Option<String>,
@@ -111,7 +115,8 @@ const fn thirty() -> u16 {
 }
 
 impl Config {
-    /// Reads and validates a file. `env` has further variables, each `NAME=VALUE`.
+    /// Reads and validates a configuration file. `env` holds additional variables, each as
+    /// `NAME=VALUE`.
     pub(super) fn read(file: &Path, env: &[String]) -> Result<Self> {
         let mut config: Self = toml::from_str(&fs::read_to_string(file)?)?;
         config.directory = std::path::absolute(file)?.parent().context("it is no file")?.into();
@@ -125,7 +130,8 @@ impl Config {
         Ok(config)
     }
 
-    /// How long a node may take to become ready, and any other command to finish.
+    /// Returns how long a node may take to become ready, which is also the time limit for any other
+    /// command.
     pub(super) fn start_time(&self) -> Duration {
         Duration::from_secs(self.node.start_seconds.into())
     }

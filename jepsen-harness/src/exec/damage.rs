@@ -1,4 +1,4 @@
-//! Damages a file of a node that is down, without knowing its format.
+//! Damages a file of a stopped node, without relying on the file's format.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -9,7 +9,7 @@ use crate::nemesis::catalog::Damage;
 const PAGE: usize = 4_096;
 const SECTOR: usize = 512;
 
-/// The regular files in and below a directory.
+/// Lists the regular files in a directory and its subdirectories.
 pub(super) fn files(directory: &Path) -> Vec<(PathBuf, Metadata)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -26,13 +26,14 @@ pub(super) fn files(directory: &Path) -> Vec<(PathBuf, Metadata)> {
 pub(super) struct Damaged {
     path: PathBuf,
     original: Vec<u8>,
-    /// What was done to it.
+    /// A description of the damage.
     pub(super) text: String,
 }
 
 impl Damaged {
-    /// Damages the node's log, which is the newest file with `log` in its path, or its tree, which is
-    /// the largest file. Returns `None` if there is no such file with any content.
+    /// Damages a node's log or its tree. The log is the newest file whose path contains the `log`
+    /// argument, and the tree is the largest file. Returns `None` if there is no such nonempty
+    /// file.
     pub(super) fn new(damage: Damage, data: &Path, log: Option<&str>) -> io::Result<Option<Self>> {
         let name =
             |path: &Path| path.strip_prefix(data).unwrap_or(path).to_string_lossy().into_owned();
@@ -46,7 +47,7 @@ impl Damaged {
         let Some((path, _)) = chosen else { return Ok(None) };
         let original = fs::read(&path)?;
         let mut bytes = original.clone();
-        // A preallocated log ends with zeros that hold nothing.
+        // Ignore trailing zeros, which are unused space in a preallocated log.
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(bytes.len(), |last| last + 1);
         let done = match damage {
             Damage::FlipLog => {

@@ -17,10 +17,11 @@ use crate::proxy::{Condition, Imposed};
 use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
 
-/// The clients work undisturbed for at least this long after a recovery, however long that took.
+/// The minimum time for which the clients work undisturbed after a recovery, however long the
+/// recovery took.
 pub(super) const CALM: Duration = Duration::from_millis(700);
 
-/// Why a fault cannot be injected into this system, if so.
+/// Returns the reason why a fault cannot be injected into this system, if there is one.
 pub(super) fn obstacle(fault: &Fault, config: &Config) -> Option<&'static str> {
     if fault.needs_partitions() || fault.needs_plugs() || fault.changes_ids() {
         return Some("needs --target ringleader");
@@ -44,7 +45,7 @@ pub(super) fn obstacle(fault: &Fault, config: &Config) -> Option<&'static str> {
     })
 }
 
-/// Whether a fault destroys synced data, which only some systems promise to survive.
+/// Returns whether a fault destroys synced data, which only some systems promise to survive.
 pub(super) fn loses_data(fault: &Fault) -> bool {
     fault.parts().iter().any(|it| matches!(it.harm, Harm::Files(_)))
 }
@@ -55,13 +56,15 @@ enum Held {
     Paused,
     Links(Vec<Imposed>, Condition),
     Clients(Imposed, Condition),
-    /// With each victim's count of the affected calls before it began.
+    /// A clock or disk fault, with each victim's count of affected calls from before the fault
+    /// began.
     Injected(Order, Vec<i64>),
-    /// The node refused to start with this file.
+    /// A damaged file with which the node refused to start.
     Refused(Damaged),
 }
 
-/// Injects the planned faults, timed from `start`. After each, the system must become ready again.
+/// Injects the planned faults, timed from `start`. After each fault, the system must become ready
+/// again.
 pub(super) async fn inject(
     nodes: &mut Nodes<'_>,
     histories: &Histories,
@@ -73,7 +76,8 @@ pub(super) async fn inject(
     let hooks = &nodes.config.node;
     for planned in plan {
         tokio::time::sleep_until((start + planned.at).max(Instant::now() + CALM)).await;
-        // A node that has exited by itself must not be mistaken for a victim.
+        // Check the nodes first, so that one that has exited on its own is not mistaken for a
+        // victim of this fault.
         nodes.settle().await?;
         let (kind, start_ns) = (planned.fault.to_string(), histories.now());
         let context = || format!("fault {kind}");
@@ -113,7 +117,8 @@ pub(super) async fn inject(
     Ok(())
 }
 
-/// Chooses the victim, by the seed or by role, and if possible none that is `hit`. `None`: all nodes.
+/// Chooses the victim by its role, or starting from the randomly `drawn` node. Avoids the nodes in
+/// `hit` if possible. Returns `None` if the fault affects all nodes.
 async fn victim(
     nemesis: &Nemesis,
     nodes: &Nodes<'_>,
@@ -204,7 +209,7 @@ async fn begin(
     })
 }
 
-/// Heals a nemesis and says what it did. The caller starts the nodes that are down.
+/// Heals a nemesis, and returns its measured effect. The caller restarts the nodes that are down.
 async fn end(held: Held, nodes: &mut Nodes<'_>, victims: &[usize]) -> Result<Effect> {
     Ok(match held {
         Held::Down(effect) => effect,
@@ -238,13 +243,15 @@ async fn end(held: Held, nodes: &mut Nodes<'_>, victims: &[usize]) -> Result<Eff
                 effects.push(
                     node.preload.as_mut().context("no library is loaded")?.end(order, before)?,
                 );
-                // A node may stop when its disk fails.
+                // A node is allowed to exit when its disk fails. If it is not ready, kill it so
+                // that it is restarted.
                 let may_exit = matches!(order, Order::FullDisk | Order::FailingSync);
                 if may_exit && nodes.ready(*id).await.is_err() {
                     nodes.kill(&[*id]).await?;
                 }
             }
-            // A replica may have had nothing to write.
+            // An effect on any one victim is enough, because some replicas may have had nothing to
+            // write.
             let is_measured = effects.iter().any(|it| matches!(it, Effect::Measured(_)));
             Effect::of(is_measured, effects.iter().map(Effect::text).collect::<Vec<_>>().join("; "))
         }

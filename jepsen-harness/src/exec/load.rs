@@ -25,10 +25,10 @@ use crate::workload::script::Script;
 const PAUSE: Duration = Duration::from_millis(25);
 /// How long the final reads may go on without any of them succeeding.
 const FINAL_READ_MAX: Duration = Duration::from_secs(20);
-/// Of so many clients of a node, one only reads.
+/// One in this many of a node's clients only reads.
 const READER_EACH: usize = 4;
 
-/// What became of a workload's operations.
+/// The outcomes of a workload's operations.
 #[derive(Clone, Default)]
 pub(super) struct Tally {
     pub(super) counts: Counts,
@@ -37,19 +37,20 @@ pub(super) struct Tally {
     writes: u64,
     /// The nodes whose clients have not had a single success.
     silent_nodes: BTreeSet<usize>,
-    /// For each other node, when its first and its latest successful operation began.
+    /// For each node with a successful operation, the start times of its first and its latest one.
     served: BTreeMap<usize, (Instant, Instant)>,
     /// For each node, when its latest unsuccessful operation began.
     refused: BTreeMap<usize, Instant>,
-    /// The nodes that once served, and have only refused since the last fault.
+    /// The nodes that served earlier, but have only refused operations since the last fault.
     lapsed_nodes: BTreeSet<usize>,
     last_error: Option<String>,
-    /// The first answer that is wrong by itself.
+    /// The first reply that is wrong on its own, regardless of the rest of the history.
     complaint: Option<String>,
 }
 
 impl Tally {
-    /// Whether enough succeeded, and whether an answer was wrong by itself.
+    /// Returns a row that says whether enough operations succeeded, and a further row if a reply
+    /// was wrong on its own.
     pub(super) fn rows(&self, load_time: Duration) -> Vec<Row> {
         let Counts { acknowledged, failed, unknown } = self.counts;
         let [ok, failed, unknown] = [acknowledged, failed, unknown].map(grouped);
@@ -82,15 +83,15 @@ impl Tally {
     }
 }
 
-/// What the clients of one workload share.
+/// The state that the clients of one workload share.
 struct State {
     name: &'static str,
     script: Box<dyn Script>,
     tally: Tally,
     processes: u64,
-    /// How many clients have not replied yet.
+    /// The number of clients that have not yet sent their first reply.
     starting: usize,
-    /// For each key of a set that only grows, the elements whose adds were acknowledged.
+    /// For each key of a grow-only set, the elements whose adds were acknowledged.
     added: BTreeMap<String, BTreeSet<i64>>,
 }
 
@@ -102,9 +103,10 @@ struct Worker {
     recorder: Arc<Recorder>,
     client: Client,
     node: usize,
-    /// Its process in the history. It takes a new one after an operation of unknown outcome.
+    /// The client's process id in the history. The client takes a new id after an operation with an
+    /// unknown outcome.
     process: Option<u64>,
-    /// Whether its latest answer was a set that lacks an acknowledged element.
+    /// Whether the client's latest reply was a set that lacks an acknowledged element.
     is_behind: bool,
 }
 
@@ -144,7 +146,8 @@ impl Worker {
         let process = *self.process.get_or_insert_with(|| {
             let mut state = lock(&self.state);
             state.processes += 1;
-            // Processes of different workloads differ, since the report joins their histories.
+            // Give each workload its own range of process ids, because the report merges their
+            // histories.
             self.place as u64 * 10_000_000 + state.processes - 1
         });
         let scoped = self.workload.scoped(operation);
@@ -262,7 +265,8 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Waits until every client program has replied once, so that no fault comes before the load.
+    /// Waits until every client program has replied once, so that no fault is injected before the
+    /// load has started.
     pub(super) async fn warm_up(&mut self) -> Result<()> {
         while self.states.iter().any(|state| lock(state).starting > 0) {
             if let Ok(error) = tokio::time::timeout(PAUSE, self.failure()).await {
@@ -272,12 +276,13 @@ impl Clients {
         Ok(())
     }
 
-    /// Waits until one more write of each workload succeeds. A system that has stopped taking writes
-    /// has a legal history, and must not pass for that.
+    /// Waits until one more write of each workload succeeds. A system that has stopped accepting
+    /// writes still has a valid history, so without this check it would pass.
     pub(super) async fn await_writes(&mut self, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         let before: Vec<u64> = self.states.iter().map(|state| lock(state).tally.writes).collect();
-        // A workload that has never written is undecided.
+        // Skip a workload that has never written successfully, because its verdict is already
+        // inconclusive.
         for (place, before) in before.into_iter().enumerate().filter(|(_, writes)| *writes > 0) {
             while lock(&self.states[place]).tally.writes == before {
                 if Instant::now() >= deadline {
@@ -306,7 +311,7 @@ impl Clients {
     ) -> Result<()> {
         let deadline = Instant::now() + config.start_time();
         let before = self.nodes_that_served(|first, _| first < first_fault);
-        // A system that has never worked is undecided.
+        // Require no nodes if none ever served, because that run is already inconclusive.
         let wanted = config.node.serving.filter(|_| !before.is_empty()).unwrap_or(before.len());
         loop {
             let after = self.nodes_that_served(|_, latest| latest >= healed);
@@ -331,13 +336,14 @@ impl Clients {
         }
     }
 
-    /// The nodes for which, in some workload, the times of the first and the latest success satisfy `is_meant`.
+    /// Returns the nodes for which, in some workload, the start times of the first and the latest
+    /// successful operation satisfy `is_meant`.
     fn nodes_that_served(&self, is_meant: impl Fn(Instant, Instant) -> bool) -> BTreeSet<usize> {
         let served = self.states.iter().flat_map(|it| lock(it).tally.served.clone());
         served.filter(|(_, (first, latest))| is_meant(*first, *latest)).map(|it| it.0).collect()
     }
 
-    /// Waits until a client misbehaves.
+    /// Waits until a client misbehaves, and returns its error.
     pub(super) async fn failure(&mut self) -> anyhow::Error {
         match self.join().await {
             Err(error) => error,
@@ -345,7 +351,7 @@ impl Clients {
         }
     }
 
-    /// Lets every client finish its operation.
+    /// Stops the clients, and waits for each to finish its current operation.
     pub(super) async fn stop(&mut self) -> Result<()> {
         self.stop.send_replace(true);
         self.join().await
@@ -358,8 +364,9 @@ impl Clients {
         Ok(())
     }
 
-    /// Reads every key once more. The clients take turns, since a replica may refuse reads. A set that only grows
-    /// is read on every node, and again for up to `lag` while a node is behind.
+    /// Reads every key one last time. The clients take turns, because some replicas may refuse
+    /// reads. A grow-only set is read on every node, and the read is repeated for up to `lag` while
+    /// a node is behind.
     pub(super) async fn read_all(&mut self, lag: Duration) -> Result<Option<Row>> {
         const PART: &str = "final reads after the heal";
         self.idle.sort_by_key(|worker| worker.node);
@@ -388,7 +395,8 @@ impl Clients {
                             "no read of {name} succeeded for {} s: {error:?}",
                             FINAL_READ_MAX.as_secs()
                         );
-                        // If reads never worked, the client is as likely to be wrong as the system.
+                        // If no read ever succeeded, the client is as likely to be at fault as the
+                        // system, so the result is void.
                         let verdict =
                             if tally.has_read { Verdict::Violated } else { Verdict::Void };
                         return Ok(Some(Row::new(PART, verdict, detail)));
@@ -407,7 +415,8 @@ impl Clients {
         Ok((count > 0).then(|| Row::new(PART, Verdict::Holds, format!("{} reads", grouped(count)))))
     }
 
-    /// Ends the client programs. The last fault was `healed` at that time.
+    /// Ends the client programs, and returns each workload's tally. `healed` is the time at which
+    /// the last fault was healed.
     pub(super) fn finish(self, healed: Instant) -> Vec<Tally> {
         let conclude = |mut tally: Tally| {
             let has_lapsed = |(node, (_, latest)): (&usize, &(Instant, Instant))| {
@@ -421,8 +430,9 @@ impl Clients {
     }
 }
 
-/// Reads a set on one node after another, until each that answers has every acknowledged element. If a node is still
-/// behind at the deadline, its read remains the last one of the key, and so the check of the history finds the loss.
+/// Reads a set on each node in turn, until every node that answers has all acknowledged elements.
+/// If a node is still behind at the deadline, its read is left as the last one of the key, so that
+/// the history check reports the loss.
 async fn await_replicas(
     workers: &mut [&mut Worker],
     read: &Operation,

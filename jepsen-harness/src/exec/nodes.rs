@@ -24,9 +24,9 @@ use crate::cluster::ports;
 use crate::nemesis::Fault;
 use crate::proxy::{Dialers, Link, Links};
 
-/// How often a node that is not ready is asked again.
+/// The interval for polling a node that is not ready.
 const POLL: Duration = Duration::from_millis(50);
-/// How long one run of the `ready` or `leader` command may take before it counts as a no.
+/// The time after which a `ready` or `leader` command is treated as having failed.
 const QUESTION_MAX: Duration = Duration::from_secs(5);
 
 pub(super) type Variables = Vec<(String, OsString)>;
@@ -98,7 +98,8 @@ impl<'a> Nodes<'a> {
             nodes.hook("setup", config.node.setup.as_deref(), id, "").await?;
         }
         nodes.start_stopped().await?;
-        // A cluster may have no leader until it is initialized.
+        // Run `init` before waiting for a leader, because a cluster may have none until it is
+        // initialized.
         nodes.hook("init", config.node.init.as_deref(), 0, "").await?;
         nodes.settle().await?;
         Ok(nodes)
@@ -111,7 +112,8 @@ impl<'a> Nodes<'a> {
         command
     }
 
-    /// A command of a node, with its output in the node's log if `logged` names it.
+    /// Builds a shell command in the environment of node `id`. If `logged` is given, the output is
+    /// appended to the node's log under that heading.
     fn command(&self, script: &str, id: usize, logged: Option<&str>) -> Result<Command> {
         let node = &self.all[id];
         let mut command = self.shell(script, &node.variables);
@@ -129,7 +131,7 @@ impl<'a> Nodes<'a> {
         Ok(command)
     }
 
-    /// The command of a client of this node.
+    /// Builds the command that runs a client of this node.
     pub(super) fn client(&self, node: usize) -> Command {
         let link = |id| self.client_links.as_ref().and_then(|links| links.get(id, id));
         let address = |(id, node): (usize, &Node)| link(id).map_or(node.address, Link::address);
@@ -137,7 +139,8 @@ impl<'a> Nodes<'a> {
         self.shell(&self.config.client.command, &node_variables(node, &addresses))
     }
 
-    /// Runs a command of the configuration that must succeed, if there is one.
+    /// Runs a hook from the configuration, if it is set. Returns an error if the hook fails or
+    /// times out.
     pub(super) async fn hook(
         &self,
         name: &str,
@@ -157,7 +160,7 @@ impl<'a> Nodes<'a> {
             .into())
     }
 
-    /// Whether a command of a node succeeds.
+    /// Runs a command for node `id`, and returns whether it succeeds within `QUESTION_MAX`.
     async fn ask(&self, script: &str, id: usize, logged: Option<&str>) -> Result<bool> {
         let mut process =
             Process::spawn(&mut self.command(script, id, logged)?).context("cannot start sh")?;
@@ -227,7 +230,8 @@ impl<'a> Nodes<'a> {
         self.leader().await.map(drop)
     }
 
-    /// Waits until a node says that it leads. Without the `leader` command that is node 0.
+    /// Waits until the `leader` command succeeds on some node, and returns that node. Returns node
+    /// 0 if there is no `leader` command.
     pub(super) async fn leader(&self) -> Result<usize> {
         let Some(script) = &self.config.node.leader else { return Ok(0) };
         let deadline = Instant::now() + self.config.start_time();
@@ -258,7 +262,8 @@ impl<'a> Nodes<'a> {
         Ok(count)
     }
 
-    /// Fails if a node still listens after its processes have ended, since faults then miss its server.
+    /// Checks that a node has stopped listening after its processes ended. Otherwise its server
+    /// runs outside those processes, and faults would not reach it.
     async fn ensure_down(&self, id: usize) -> Result<()> {
         let address = self.all[id].address;
         if let Ok(Err(_)) = timeout(QUESTION_MAX, TcpStream::connect(address)).await {
@@ -282,7 +287,7 @@ impl<'a> Nodes<'a> {
         self.ensure_down(id).await
     }
 
-    /// Stops every node, and kills those that take long.
+    /// Stops every node, and kills any that do not stop in time.
     pub(super) async fn stop(mut self) {
         let mut processes: Vec<Process> =
             self.all.iter_mut().filter_map(|it| it.process.take()).collect();
@@ -299,15 +304,16 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Where each node listens, by the name of a port.
+/// A list of port names, each with the address of that port on every node.
 type Named = Vec<(String, Vec<SocketAddr>)>;
 
-/// Where each node listens for clients, and for its peers. The first port for peers has the empty name.
+/// Returns the addresses on which each node listens for clients, and for its peers. The first peer
+/// port has an empty name.
 fn addresses(config: &Config) -> Result<(Vec<SocketAddr>, Named)> {
     let node = &config.node;
     let main = [&node.ports, &node.peer_ports].map(|it| ("", it.as_deref().unwrap_or_default()));
     let more = node.more_peer_ports.iter().map(|(name, ports)| (name.as_str(), ports.as_slice()));
-    // The chosen ports are held until the others are found, so that none is used twice.
+    // Keep the configured ports bound until the free ones are found, so that no port is used twice.
     let (mut named, mut held) = (Named::new(), Vec::new());
     for (name, ports) in main.into_iter().chain(more) {
         let addresses: Vec<_> =
@@ -338,7 +344,8 @@ fn node_variables(id: usize, addresses: &[SocketAddr]) -> Variables {
     own.chain(list("PORT", "ADDRESSES", addresses)).collect()
 }
 
-/// `ONE_0`, `ONE_1` and so on with the ports, and `ALL` with the addresses.
+/// Returns the environment variables `{one}_0`, `{one}_1` and so on with the ports, and `{all}`
+/// with the comma-separated addresses.
 pub(super) fn list(one: &str, all: &str, addresses: &[SocketAddr]) -> Variables {
     let joined = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let ports = addresses

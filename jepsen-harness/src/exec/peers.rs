@@ -8,11 +8,12 @@ use anyhow::{Context, Result};
 use super::nodes::{Variables, list};
 use crate::proxy::{Condition, Dialers, Imposed, Link, Links, Traffic};
 
-/// One port of every node.
+/// One peer port, which every node has.
 struct Port {
-    /// What its variables have after `PEER`: nothing for the first port, and otherwise its name.
+    /// The part of this port's variable names that follows `PEER`. It is empty for the first port,
+    /// and otherwise derived from the port's name.
     infix: String,
-    /// Where each node listens.
+    /// The address on which each node listens.
     targets: Vec<SocketAddr>,
     links: Links,
 }
@@ -23,7 +24,7 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// Opens the proxies for each port. The first port has the empty name.
+    /// Opens the proxies for each port. The first port has an empty name.
     pub(super) async fn open(
         named: Vec<(String, Vec<SocketAddr>)>,
         is_shared: bool,
@@ -43,7 +44,8 @@ impl Peers {
         Ok(Self { ports, is_shared })
     }
 
-    /// The variables that tell node `id` where to listen for the others, and where to reach them.
+    /// Returns the environment variables that tell node `id` where to listen for its peers, and
+    /// where to reach them.
     pub(super) fn variables(&self, id: usize) -> Variables {
         let mut variables = Variables::new();
         for Port { infix, targets, links } in &self.ports {
@@ -65,7 +67,7 @@ impl Peers {
         self.ports.iter().map(|port| port.links.impose(condition, &chosen)).collect()
     }
 
-    /// Takes a condition back, and returns what happened on its links meanwhile.
+    /// Lifts a condition, and returns the traffic on its links while it was imposed.
     pub(super) fn lift(&self, imposed: &[Imposed]) -> Traffic {
         let mut traffic = Traffic::default();
         for (Port { links, .. }, imposed) in self.ports.iter().zip(imposed) {

@@ -1,4 +1,4 @@
-//! Controls the library that gives a node clock and disk faults. `preload.c` is that library.
+//! Controls the preloaded library, `preload.c`, that injects clock and disk faults into a node.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -16,7 +16,7 @@ use super::damage::files;
 use crate::nemesis::Effect;
 use crate::nemesis::catalog::Order;
 
-/// The 64-bit words of `struct control`.
+/// The indexes of the 64-bit words of `struct control` in `preload.c`.
 #[derive(Clone, Copy)]
 enum Word {
     SyncDelayMs,
@@ -31,13 +31,13 @@ enum Word {
     Current,
 }
 
-/// Two skews of four words follow those.
+/// The index at which the two skews begin. They follow the `Word` fields, and have four words each.
 const SKEWS: u64 = Word::Current as u64 + 1;
 const WORDS: u64 = SKEWS + 8;
 
 const MILLISECOND: i64 = 1_000_000;
 
-/// As `struct skew`.
+/// The counterpart of `struct skew` in `preload.c`.
 #[derive(Clone, Copy, Default)]
 struct Skew {
     since: i64,
@@ -54,7 +54,7 @@ pub(super) struct Preload {
     sync_log: PathBuf,
     data: PathBuf,
     skew: Skew,
-    /// The size of each file, by inode, when the node began to risk a power loss.
+    /// The size of each file, by inode, at the start of a power-loss fault.
     durable: HashMap<u64, u64>,
 }
 
@@ -131,7 +131,7 @@ impl Preload {
         self.control.write_all_at(&value.to_ne_bytes(), 8 * word as u64)
     }
 
-    /// Changes the clock from now on. What it has gained so far stays.
+    /// Changes the clock's skew from now on, and keeps the offset that it has accumulated so far.
     fn change_skew(&mut self, change: impl FnOnce(&mut Skew)) -> io::Result<()> {
         let now = clock_gettime(ClockId::Monotonic);
         let (now, skew) = (now.tv_sec * 1_000 * MILLISECOND + now.tv_nsec, &mut self.skew);
@@ -144,7 +144,8 @@ impl Preload {
         self.set(Word::Current, next)
     }
 
-    /// Puts a fault into effect, and returns the count of its calls so far.
+    /// Puts a fault into effect. Returns the current value of the counter of calls that the fault
+    /// affects.
     pub(super) fn begin(&mut self, order: Order) -> io::Result<i64> {
         let before = self.get(counter(order).0)?;
         match order {
@@ -158,7 +159,8 @@ impl Preload {
             Order::FailingSync => self.set(Word::SyncFails, 1)?,
             Order::PowerLoss => {
                 File::create(&self.sync_log)?;
-                // Syncs are logged before the sizes are taken, so that none falls between the two.
+                // Start logging syncs before reading the sizes, so that no sync is missed in
+                // between.
                 self.set(Word::LogsSyncs, 1)?;
                 self.durable =
                     files(&self.data).iter().map(|(_, it)| (it.ino(), it.len())).collect();
@@ -167,7 +169,7 @@ impl Preload {
         Ok(before)
     }
 
-    /// Ends a fault and says what it affected. For a power loss the node must be dead by now.
+    /// Ends a fault, and reports what it affected. For a power loss, the node must already be dead.
     pub(super) fn end(&mut self, order: Order, before: i64) -> io::Result<Effect> {
         let (counter, name) = counter(order);
         let count = self.get(counter)? - before;
@@ -184,7 +186,8 @@ impl Preload {
                     return Ok(Effect::None("the node could not record its syncs".to_owned()));
                 }
                 self.set(Word::LogsSyncs, 0)?;
-                // A node that bypasses the C library may have synced everything unseen.
+                // Drop data only if the library saw disk calls. A node that bypasses the C library
+                // may have synced everything without the library noticing.
                 if count > 0 {
                     text = format!("{text}, {} unsynced bytes lost", self.drop_unsynced()?);
                 }
@@ -194,7 +197,7 @@ impl Preload {
         Ok(if count > 0 { Effect::Measured(text) } else { Effect::None(text + unseen) })
     }
 
-    /// Cuts each file back to its last synced size, and returns how many bytes that removed.
+    /// Truncates each file to its last synced size, and returns the number of bytes removed.
     fn drop_unsynced(&mut self) -> io::Result<u64> {
         let log = fs::read(&self.sync_log)?;
         for [inode, size] in log.as_chunks::<8>().0.as_chunks::<2>().0 {
@@ -214,7 +217,7 @@ impl Preload {
     }
 }
 
-/// The counter of the calls that a fault affects, and what they are called.
+/// Returns the counter of the calls that a fault affects, and a description of those calls.
 const fn counter(order: Order) -> (Word, &'static str) {
     match order {
         Order::ClockRate(_) | Order::ClockJump(_) | Order::WallOffset(_) => {

@@ -11,7 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
-/// How much of the end of a log an error shows.
+/// The maximum number of lines from the end of a log that an error message shows. `TAIL_BYTES`
+/// limits their size.
 const TAIL_LINES: usize = 8;
 const TAIL_BYTES: u64 = 2_000;
 
@@ -19,13 +20,15 @@ const TAIL_BYTES: u64 = 2_000;
 pub(super) struct Process {
     pub(super) child: Child,
     group: i32,
-    /// The processes that were signalled, each with its start time, in case they lose their parent.
+    /// The ids and start times of the processes found so far, so that they can still be found if
+    /// they lose their parent.
     known: BTreeSet<(i32, u64)>,
-    /// Kills the group when its standard input closes, so also if the harness itself is killed.
+    /// A helper process that kills the group when its own standard input closes, which also happens
+    /// if the harness is killed.
     watchdog: Option<Child>,
 }
 
-/// What `/proc` says about a live process.
+/// The fields of `/proc/PID/stat` for a live process.
 struct Status {
     id: i32,
     parent: i32,
@@ -40,14 +43,15 @@ impl Status {
         let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
         let (parent, group) = (fields.get(1)?.parse().ok()?, fields.get(2)?.parse().ok()?);
         let (started, is_stopped) = (fields.get(19)?.parse().ok()?, fields[0] == "T");
-        // The main thread is a zombie while the others still exit and hold the sockets.
+        // A zombie counts as gone only once it has a single thread. The main thread can be a zombie
+        // while other threads are still exiting and holding the sockets.
         let is_gone = fields[0] == "Z" && fields[17] == "1";
         (!is_gone).then_some(Self { id, parent, group, started, is_stopped })
     }
 }
 
 impl Process {
-    /// Starts a command that ends soon.
+    /// Starts a short-lived command, without a watchdog.
     pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
         let child = command.process_group(0).kill_on_drop(true).spawn()?;
         let group = child.id().and_then(|id| i32::try_from(id).ok());
@@ -55,7 +59,7 @@ impl Process {
         Ok(Self { child, group, known: BTreeSet::new(), watchdog: None })
     }
 
-    /// Starts a command that runs until it is stopped.
+    /// Starts a long-running command, with a watchdog that kills it if the harness dies.
     pub(super) fn spawn_watched(command: &mut Command) -> io::Result<Self> {
         let mut process = Self::spawn(command)?;
         let mut watchdog = Command::new("sh");
@@ -69,12 +73,13 @@ impl Process {
         self.group.unsigned_abs()
     }
 
-    /// How the command ended, if it has.
+    /// Returns the command's exit status, if it has exited.
     pub(super) fn exit(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
 
-    /// The live processes of the group and their descendants, some of which may have left the group.
+    /// Returns the live processes of the group and their descendants, some of which may have left
+    /// the group.
     fn members(&mut self) -> Vec<Status> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let all = entries.filter_map(|entry| Status::of(entry.file_name().to_str()?.parse().ok()?));
@@ -109,12 +114,12 @@ impl Process {
         if self.signal_all(Signal::STOP) == 0 { 0 } else { self.signal_all(Signal::KILL) }
     }
 
-    /// How many processes are stopped by a signal.
+    /// Returns how many of the processes are stopped by a signal.
     pub(super) fn stopped(&mut self) -> usize {
         self.members().iter().filter(|it| it.is_stopped).count()
     }
 
-    /// Waits until no process is left; false if that takes longer than `time_limit`.
+    /// Waits until no process is left. Returns false if that takes longer than `time_limit`.
     pub(super) async fn ended(&mut self, time_limit: Duration) -> bool {
         let deadline = Instant::now() + time_limit;
         while self.exit().is_none() || !self.members().is_empty() {
@@ -133,12 +138,12 @@ impl Drop for Process {
     }
 }
 
-/// False if the process is gone.
+/// Sends a signal to a process. Returns false if the process no longer exists.
 fn send(id: i32, signal: Signal) -> bool {
     Pid::from_raw(id).is_some_and(|id| kill_process(id, signal).is_ok())
 }
 
-/// The last lines of a log, indented and without control characters, for an error message.
+/// Formats the last lines of a log for an error message, indented and without control characters.
 pub(super) fn tail(log: &Path) -> String {
     let mut bytes = Vec::new();
     let read = fs::File::open(log).and_then(|mut file| {

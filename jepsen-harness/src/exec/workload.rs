@@ -27,7 +27,7 @@ pub(super) struct Workload {
     pub(super) name: &'static str,
     pub(super) does: &'static str,
     pub(super) data: Data,
-    /// Its model and its default level, as `lincheck` names them.
+    /// The workload's model, as `lincheck` names it. `level` is its default level.
     pub(super) model: &'static str,
     pub(super) level: &'static str,
     /// The built-in workload with the same operations.
@@ -85,14 +85,14 @@ impl Workload {
         if let Some(kind) = self.kind {
             return script(kind, random, size);
         }
-        // Every read of a list returns all of it.
+        // Limit the operations per list, because every read returns the whole list.
         let most = if self.data == Data::Lists { 64 } else { u64::MAX };
         let keys =
             Keys::new(Random::new(random.draw()), size.keys, size.operations_per_key.min(most));
         Box::new(Unique { data: self.data, random, keys, last_value: 0 })
     }
 
-    /// The operation with keys that no other workload uses.
+    /// Prefixes the operation's keys with the workload's name, so that workloads never share keys.
     pub(super) fn scoped(self, operation: &Operation) -> Operation {
         let mut scoped = operation.clone();
         scoped.key = scoped.key.map(|key| format!("{}-{key}", self.name));
@@ -107,7 +107,7 @@ impl Workload {
     }
 }
 
-/// Whether an operation reads, and whether it writes.
+/// Returns whether an operation reads, and whether it writes.
 pub(super) fn access(operation: &Operation) -> (bool, bool) {
     match operation.fields.get("value").and_then(Value::as_array) {
         Some(steps) if operation.f == Function::Txn => {
@@ -117,7 +117,7 @@ pub(super) fn access(operation: &Operation) -> (bool, bool) {
     }
 }
 
-/// Reads and writes of values that never repeat, alone or in transactions.
+/// A script of reads and writes, alone or in transactions, in which every written value is unique.
 struct Unique {
     data: Data,
     random: Random,
@@ -135,7 +135,8 @@ impl Unique {
         self.last_value
     }
 
-    /// One to four steps, of which this many in a hundred write.
+    /// Generates a transaction of one to four steps. Each step is a write with a probability of
+    /// `writes` percent.
     fn transaction(&mut self, writes: u64) -> Operation {
         let write = if self.data == Data::Lists { "append" } else { "w" };
         let steps = (0..=self.random.below(4)).map(|_| match self.keys.pick() {

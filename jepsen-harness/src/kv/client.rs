@@ -1,5 +1,5 @@
-//! One client of a workload of Dynamo mode. Every put writes a number that no other put writes; a cart is a
-//! list of such numbers.
+//! One client of a Dynamo mode workload. Every put writes a unique number, and a cart is a list of
+//! such numbers.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,21 +17,22 @@ use crate::generator::{Operation, Random};
 use crate::history::Function;
 use crate::recorder::{Completion, Recorder};
 
-/// Each key is used for about this many writes, so that many keys end during a fault.
+/// Each key is used for about this many writes, so that many keys get their last write during a
+/// fault.
 const WRITES_PER_KEY: u64 = 20;
 
-/// The numbers in all values, in order.
+/// Returns the distinct numbers in all sibling values, in ascending order.
 pub(super) fn numbers(versions: &Versions) -> Vec<u64> {
     let words = versions.values.iter().flat_map(|value| value.split(|byte| *byte == b' '));
     let numbers = words.map(|word| String::from_utf8_lossy(word).parse().unwrap_or(u64::MAX));
     numbers.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// What a client knows of the key that it is using.
+/// A client's session state for the key that it is using.
 struct Session {
     key: String,
     context: String,
-    /// The puts that the context stands for.
+    /// The puts that `context` covers.
     seen: BTreeSet<u64>,
     renewed: Instant,
 }
@@ -80,7 +81,8 @@ impl Client {
                 crate::encryption::PLANTED,
                 self.ledger().writes() / WRITES_PER_KEY
             );
-            // A session token expires with the grace period of tombstones.
+            // Drop an old session well before its token expires, which happens after the
+            // tombstones' grace period.
             self.session.take_if(|it| it.key != key || it.renewed.elapsed() > TOMBSTONE_GRACE / 4);
             match (self.workload, self.random.below(10)) {
                 (Workload::Strong, choice) => self.register(&key, choice).await,
@@ -142,7 +144,7 @@ impl Client {
         }
     }
 
-    /// One operation on a strong table, recorded for the linearizability checker.
+    /// Performs one operation on a strong table, and records it for the linearizability checker.
     async fn register(&mut self, key: &str, choice: u64) {
         let number = (choice >= 5).then(|| {
             self.ledger().begin(key, choice == 5, &BTreeSet::new(), self.node, self.recorder.now())

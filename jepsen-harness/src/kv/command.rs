@@ -22,7 +22,7 @@ pub struct Arguments {
     /// Faults to inject before the network partition and the outage; see `jepsen list`.
     #[arg(long, default_value = "kill-all,pause,bridge,power-loss")]
     faults: String,
-    /// The seconds for which one node stays down.
+    /// How long one node stays down, in seconds.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     outage: u64,
     /// The random seed of the workloads and the fault schedule.
@@ -47,7 +47,8 @@ impl Arguments {
     ///
     /// # Errors
     ///
-    /// If an argument is unusable. A run that cannot be set up is void.
+    /// If an argument is invalid. A run that cannot be set up is not an error, but gets a void
+    /// verdict.
     pub async fn run(self) -> Result<u8, Failure> {
         let faults = catalog::faults(&self.faults).map_err(Failure::unusable)?;
         let out = self.out.unwrap_or_else(|| results_directory("jepsen").join("kv"));

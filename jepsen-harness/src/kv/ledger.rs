@@ -1,5 +1,5 @@
-//! The writes of one workload with what each had seen, and the checks on them. It uses none of the
-//! server's clocks.
+//! Records the writes of one workload, each with the puts that its client had seen, and checks
+//! reads against them. The checks do not rely on any of the server's clocks.
 
 use std::collections::BTreeSet;
 
@@ -11,29 +11,30 @@ use crate::nemesis::FaultReport;
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::Counts;
 
-/// Fewer acknowledged writes void a run.
+/// The minimum number of acknowledged writes. A run with fewer is void.
 const WRITES_MIN: usize = 20;
 
 #[derive(Debug, Serialize)]
 struct Write {
     key: String,
     is_delete: bool,
-    /// The puts that its context stood for.
+    /// The puts that this write's context covered, and that it therefore replaces.
     replaces: BTreeSet<u64>,
     node: usize,
     began_ns: u64,
     acknowledged_ns: Option<u64>,
-    /// The server said that it had no effect.
+    /// Whether the server reported that the write had no effect.
     is_refused: bool,
 }
 
-/// A write's number is its position.
+/// The record of a workload's writes. A write's number is its index in `writes`.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Ledger {
     writes: Vec<Write>,
     counts: Counts,
     processes: u64,
-    /// The reads that were checked against a session, and the first that failed.
+    /// The number of reads that were checked against a session. `session_violation` describes the
+    /// first that failed.
     session_reads: u64,
     session_violation: Option<String>,
 }
@@ -91,12 +92,13 @@ impl Ledger {
         }
     }
 
-    /// The writes to a key that may have taken effect.
+    /// Returns the writes to a key that may have taken effect, with their numbers.
     fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (u64, &'a Write)> {
         (0..).zip(&self.writes).filter(move |(_, write)| write.key == key && !write.is_refused)
     }
 
-    /// The first violation if `found` must reflect the writes that `is_binding` selects.
+    /// Checks that the values in `found` reflect every write that `is_binding` selects, and
+    /// describes the first violation.
     fn violation(
         &self,
         key: &str,
@@ -118,7 +120,7 @@ impl Ledger {
         )
     }
 
-    /// Checks a read that passed a session token standing for the puts in `seen`.
+    /// Checks a read whose session token covered the puts in `seen`.
     pub(super) fn check_session(&mut self, key: &str, seen: &BTreeSet<u64>, found: &[u64]) {
         if !seen.is_empty() && self.session_violation.is_none() {
             self.session_reads += 1;
@@ -172,7 +174,8 @@ impl Ledger {
         self.writes.iter().filter(|write| write.acknowledged_ns.is_some())
     }
 
-    /// Whether the isolated node and the others both acknowledged writes while a partition held.
+    /// Checks that both the isolated node and the other nodes acknowledged writes during a network
+    /// partition.
     pub(super) fn writes_during(&self, partition: &FaultReport) -> Finding {
         let during = |it: &&Write| {
             it.began_ns > partition.struck_ns && it.acknowledged_ns < Some(partition.end_ns)

@@ -1,4 +1,5 @@
-//! Every nemesis by name: its victim, its action, and how its effect is measured.
+//! The catalog of nemeses (kinds of fault). Each has a name, a victim, an action, and a way to
+//! measure its effect.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,18 +9,18 @@ pub use super::partition::Reach;
 use super::{data_loss, scaling};
 use crate::proxy::Condition;
 
-/// One kind of fault. Several compose into a [`Fault`].
+/// One kind of fault. Several can be combined into a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nemesis {
     /// The name on the command line, in the history and in the report.
     pub name: &'static str,
-    /// Whom it hits.
+    /// The nodes that the nemesis affects.
     pub victim: Victim,
-    /// What it does.
+    /// The action that the nemesis takes.
     pub harm: Harm,
-    /// What it does, in a few words.
+    /// A short description of the action.
     pub does: &'static str,
-    /// What must be measured while it holds; without that the run is void.
+    /// The effect that must be measured while the fault is in place. If it is not, the run is void.
     pub measured: &'static str,
 }
 
@@ -40,7 +41,7 @@ impl Nemesis {
         }
     }
 
-    /// Whether it ends processes and starts them again.
+    /// Returns whether the nemesis stops or pauses processes, and later restarts or resumes them.
     fn stops(&self) -> bool {
         match self.harm {
             Harm::Kill | Harm::Restart | Harm::RestartEach | Harm::Pause | Harm::Files(_) => true,
@@ -52,14 +53,14 @@ impl Nemesis {
     }
 }
 
-/// Whom a nemesis hits.
+/// The nodes that a nemesis affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Victim {
-    /// One node, by the seed.
+    /// One node, chosen at random.
     One,
     /// The leader at the time of injection.
     Leader,
-    /// A node that does not lead at the time of injection, by the seed.
+    /// A randomly chosen node that is not the leader at the time of injection.
     Follower,
     /// All nodes.
     All,
@@ -68,55 +69,56 @@ pub enum Victim {
 /// What a nemesis does to its victims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Harm {
-    /// `kill -9`, and a restart.
+    /// `kill -9`, followed by a restart.
     Kill,
-    /// Asked to stop, and a restart.
+    /// A graceful stop, followed by a restart.
     Restart,
-    /// Asked to stop and started again, one after the other, the leader last.
+    /// A graceful stop and restart of each node in turn, with the leader last.
     RestartEach,
-    /// `SIGSTOP`, and `SIGCONT`.
+    /// `SIGSTOP`, followed by `SIGCONT`.
     Pause,
     /// A condition on links between nodes.
     Links(Reach, Condition),
-    /// A condition on the way from the clients to the victims.
+    /// A condition on the links from the clients to the victims.
     Clients(Condition),
-    /// The victims' plugs are pulled: every packet is lost, those of clients too.
+    /// The victims' network interfaces are taken down, so every packet is lost, including those of
+    /// clients.
     Unplug,
     /// A clock or disk fault, injected inside the node.
     Injected(Order),
-    /// Bytes on its disk change while it is down.
+    /// The victim's files are corrupted while it is down.
     Files(Damage),
 }
 
 /// A clock or disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Its clock gains so many millionths.
+    /// The node's clock runs fast by this many parts per million, or slow if the value is negative.
     ClockRate(i32),
-    /// Its clock jumps ahead by so many milliseconds.
+    /// The node's clock jumps ahead by this many milliseconds.
     ClockJump(u64),
-    /// Its time of day is off by so many milliseconds.
+    /// The node's time of day is off by this many milliseconds.
     WallOffset(i64),
-    /// Each sync takes so many milliseconds longer.
+    /// Each sync takes this many milliseconds longer.
     SlowDisk(u64),
-    /// There is no room for any write.
+    /// Every write fails because the disk is full.
     FullDisk,
     /// Every sync fails.
     FailingSync,
-    /// What no sync covered is gone when the process is killed, and it is.
+    /// The process is killed, and all data that it had not synced is lost.
     PowerLoss,
 }
 
-/// How bytes on a disk change.
+/// A way to corrupt a node's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// One bit in the middle of the log.
+    /// Flips one bit in the middle of the log.
     FlipLog,
-    /// The second half of what is in the log.
+    /// Removes the second half of the log's contents.
     CutLog,
-    /// The last block that was written to the log.
+    /// Erases the last block that was written to the log.
     TearLog,
-    /// One bit in each page of the tree.
+    /// Flips one bit in each page of the tree.
     FlipTree,
 }
 
@@ -418,7 +420,8 @@ pub const ALL: [Nemesis; 41] = [
     },
 ];
 
-/// The faults that stall a part without ending it. They run only when they are named, because few systems survive them.
+/// The faults that make a component hang without failing. They run only when requested by name,
+/// because few systems survive them.
 #[doc(hidden)]
 pub const STALLS: &[Nemesis] = &[Nemesis {
     name: "hung-disk-leader",
@@ -428,7 +431,7 @@ pub const STALLS: &[Nemesis] = &[Nemesis {
     measured: "syncs delayed",
 }];
 
-/// Other accepted names, each with the name under which it is reported.
+/// Alternative names for nemeses, each with the name under which the nemesis is reported.
 pub const ALIASES: [(&str, &str); 9] = [
     ("partition", "isolate"),
     ("partition-leader", "isolate-leader"),
@@ -445,31 +448,33 @@ fn every() -> impl Iterator<Item = &'static Nemesis> {
     ALL.iter().chain(STALLS).chain(data_loss::ALL).chain(scaling::ALL)
 }
 
-/// The nemesis with this name or alias.
+/// Looks up a nemesis by name or alias.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Nemesis> {
     let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
     every().find(|nemesis| nemesis.name == name)
 }
 
-/// What is injected at one time: one nemesis or several together, written `kill-leader+delay`.
+/// One nemesis, or several that are injected together, written as `kill-leader+delay`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault(Vec<&'static Nemesis>);
 
 impl Fault {
-    /// The parts that are injected together, in this order; it is healed in the opposite one.
+    /// Returns the nemeses in the order in which they are injected. They are healed in reverse
+    /// order.
     #[must_use]
     pub fn parts(&self) -> &[&'static Nemesis] {
         &self.0
     }
 
-    /// Whether it needs the clients' connections to go through the harness.
+    /// Returns whether the fault requires the clients' connections to go through the harness's
+    /// proxies.
     #[must_use]
     pub fn concerns_clients(&self) -> bool {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Clients(_)))
     }
 
-    /// Whether it can be injected into external servers.
+    /// Returns whether the fault can be injected into external servers.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         self.0.iter().all(|nemesis| {
@@ -477,14 +482,15 @@ impl Fault {
         })
     }
 
-    /// Whether the nodes need a network of their own, and this process root's rights.
+    /// Returns whether the fault requires network namespaces, and therefore root privileges.
     #[must_use]
     pub fn needs_plugs(&self) -> bool {
         self.0.iter().any(|nemesis| nemesis.harm == Harm::Unplug)
     }
 
-    /// Whether it can be done to members of etcd: packet faults need our wire format, and one-way
-    /// partitions need nodes that send on the connections that they dial.
+    /// Returns whether the fault can be injected into etcd. Packet faults cannot, because they
+    /// depend on Ringleader's wire format. One-way partitions cannot, because they assume that a
+    /// node sends only on connections that it dialed.
     #[must_use]
     pub fn fits_etcd(&self) -> bool {
         if self.changes_ids() {
@@ -500,25 +506,25 @@ impl Fault {
         })
     }
 
-    /// Whether it needs a cluster with partitions.
+    /// Returns whether the fault requires a cluster with partitions.
     #[must_use]
     pub fn needs_partitions(&self) -> bool {
         self.0.iter().any(|nemesis| scaling::ALL.contains(nemesis))
     }
 
-    /// Whether a node may come back with a new id.
+    /// Returns whether a node may come back from the fault with a new id.
     pub(crate) fn changes_ids(&self) -> bool {
         self.0.iter().any(|it| data_loss::ALL.contains(it) || it.name == "kill-for-good")
     }
 
-    /// Whether the nodes themselves have to do something wrong.
+    /// Returns whether the fault must be simulated inside the nodes, as clock and disk faults are.
     #[must_use]
     pub fn is_injected(&self) -> bool {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Injected(_)))
     }
 
-    /// Whether it goes beyond what the clocks of a cluster with leases may do: stale reads are then
-    /// to be expected, and without leases none.
+    /// Returns whether the fault breaks the clock assumptions of leader leases. With leases, such a
+    /// fault is expected to cause stale reads. Without leases, it must not.
     #[must_use]
     pub fn is_beyond(&self) -> bool {
         self.0.iter().any(|nemesis| nemesis.is_beyond())
@@ -559,7 +565,8 @@ impl FromStr for Fault {
         if stopping.len() > 1 && stopping.iter().any(|nemesis| nemesis.victim == Victim::All) {
             return Err(format!("the fault {text} stops all nodes and then some of them again"));
         }
-        // The others must hold what a damaged disk loses, so no other node may fail at the same time.
+        // A fault that loses data must be injected alone, because the other nodes must still hold
+        // whatever the victim loses.
         let damages = |nemesis: &&Nemesis| {
             matches!(nemesis.harm, Harm::Files(_)) || data_loss::ALL.contains(nemesis)
         };
@@ -570,12 +577,13 @@ impl FromStr for Fault {
     }
 }
 
-/// Reads a list of faults, separated by commas; `none` is the empty one, `all` each nemesis that does
-/// not go beyond what is promised and needs no privilege.
+/// Parses a comma-separated list of faults. `none` is the empty list. `all` is every nemesis that
+/// stays within the system's assumptions and needs no privileges.
 ///
 /// # Errors
 ///
-/// If one of them does not exist; the text names those that do.
+/// If a fault does not exist or is an invalid combination. For an unknown name, the message lists
+/// the known ones.
 pub fn faults(text: &str) -> Result<Vec<Fault>, String> {
     if text == "none" {
         return Ok(Vec::new());

@@ -1,5 +1,6 @@
-//! Clock and disk faults: clock drift and jumps, slow or failing fsyncs, a full disk and power loss.
-//! The node simulates these itself, on an order from the harness. Power loss can also use real devices.
+//! Clock and disk faults: clock drift and jumps, slow or failing fsyncs, a full disk and power
+//! loss. The node simulates these itself, as instructed by the fault file that the harness writes.
+//! Power loss can also use loop devices.
 
 mod device;
 
@@ -14,27 +15,32 @@ use super::Effect;
 use super::catalog::Order;
 use crate::cluster::Cluster;
 
-/// A node notices a new order within some milliseconds; the rest is for a loaded machine.
+/// The maximum time for a node to notice a change to its fault file. This normally takes a few
+/// milliseconds, and the rest is a margin for a loaded machine.
 const NOTICED_MAX: Duration = Duration::from_secs(5);
-/// A node whose disk fails ends at its next write: heartbeats and clients see to that.
+/// The maximum time for a node to exit after its disk fails. It exits at its next write, which
+/// heartbeats and clients cause soon.
 const FAILS_MAX: Duration = Duration::from_secs(3);
-/// On a loaded machine an answer may be late, or not come in time, which says nothing about the node.
+/// The maximum number of status requests for one measurement. On a loaded machine an answer may be
+/// slow or time out, which says nothing about the node.
 const QUESTIONS_MAX: usize = 5;
-/// An answer that came so soon says precisely enough when the node looked at its clock.
+/// A round trip this short pins down precisely enough when the node read its clock, so no further
+/// request is needed.
 const CLOSE: Duration = Duration::from_millis(4);
-/// The error of a rate that is measured over a second through requests of a millisecond or two.
+/// The tolerance for a measured clock rate. The rate is measured over about a second, with requests
+/// that take a millisecond or two.
 const RATE_ERROR_PPM: f64 = 20_000.0;
 
-/// An order that is in force.
+/// A clock or disk fault that is in effect.
 pub(super) struct Injected {
     order: Order,
     victims: Vec<usize>,
-    /// What each victim said when the order came into force, and when it said so.
+    /// Each victim's report from the start of the fault, with the time of that report.
     before: Vec<(InjectedFaults, Instant)>,
     devices: Vec<Device>,
 }
 
-/// Gives the order, and waits until it is in force.
+/// Injects a fault into the victims, and waits until it is in effect.
 pub(super) async fn begin(
     order: Order,
     cluster: &mut Cluster,
@@ -51,11 +57,14 @@ pub(super) async fn begin(
         }
     }
     for node in &victims {
-        // A jump is over as soon as it is in force, and the only sync of a hang has begun by then. So the earlier report counts.
+        // Get a report before the fault as well. It is the baseline for a clock jump, which is
+        // complete as soon as it takes effect, and for a hung disk, whose only sync has already
+        // begun by then.
         let earlier = in_force(cluster, *node, 0).await?;
         let (key, value) = entry(order);
         let number = cluster.node(*node).give_order(key, value)?;
-        // A node whose disk fails may be gone before it says so.
+        // Do not wait for confirmation of a disk failure, because the node may exit before it can
+        // report it.
         let now = if fails(order) { None } else { Some(in_force(cluster, *node, number).await?) };
         before.push(if matches!(order, Order::ClockJump(_) | Order::SlowDisk(_)) {
             earlier
@@ -66,7 +75,7 @@ pub(super) async fn begin(
     Ok(Injected { order, victims, before, devices })
 }
 
-/// Measures, takes the order back, and starts what ended.
+/// Measures a fault's effect, removes the fault, and restarts the nodes that exited.
 pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Effect> {
     let Injected { order, victims, before, devices } = injected;
     let mut effect = Effect::Measured(String::new());
@@ -75,7 +84,7 @@ pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Eff
     }
     for (node, device) in victims.iter().zip(devices) {
         let node = cluster.node(*node);
-        // It was not killed above if it did not answer.
+        // `measured` does not kill a node that fails to answer, so kill it here.
         if node.runs() {
             node.kill()?;
             node.killed().await?;
@@ -93,12 +102,13 @@ pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Eff
     Ok(effect)
 }
 
-/// Whether this fault makes the node exit.
+/// Returns whether this fault makes the node exit.
 fn fails(order: Order) -> bool {
     matches!(order, Order::FullDisk | Order::FailingSync)
 }
 
-/// The words by which a node that stopped names what this order did to its disk.
+/// Returns the phrase in a stopped node's last log line that names this disk fault as the cause, if
+/// there is one.
 fn cause(order: Order, said: &str) -> Option<&'static str> {
     let causes: &[&str] = if matches!(order, Order::FullDisk) {
         &["no space left", "disk full"]
@@ -108,7 +118,7 @@ fn cause(order: Order, said: &str) -> Option<&'static str> {
     causes.iter().copied().find(|cause| said.contains(cause))
 }
 
-/// The key of an order in the node's file, and its value.
+/// Returns the key and value that represent a fault in the node's fault file.
 fn entry(order: Order) -> (&'static str, String) {
     match order {
         Order::ClockRate(ppm) => ("clock.rate_ppm", ppm.to_string()),
@@ -121,8 +131,8 @@ fn entry(order: Order) -> (&'static str, String) {
     }
 }
 
-/// What a node says of its faults, and when it looked at its clock: half way between question and answer,
-/// of several questions between those that were closest.
+/// Returns a node's report on its injected faults, and an estimate of when it read its clock. The
+/// estimate is the midpoint of the request with the shortest round trip, out of several.
 async fn reported_faults(cluster: &mut Cluster, node: usize) -> Option<(InjectedFaults, Instant)> {
     let mut closest: Option<(Duration, InjectedFaults, Instant)> = None;
     for _ in 0..QUESTIONS_MAX {
@@ -141,7 +151,8 @@ async fn reported_faults(cluster: &mut Cluster, node: usize) -> Option<(Injected
     closest.map(|(_, faults, at)| (faults, at))
 }
 
-/// What a node says once it has noticed the order of this number.
+/// Waits until a node has noticed the fault file with sequence number `number`, and returns its
+/// report.
 async fn in_force(
     cluster: &mut Cluster,
     node: usize,
@@ -162,7 +173,7 @@ async fn in_force(
     }
 }
 
-/// What the order did to a node since it was in force.
+/// Measures the effect that a fault has had on a node since it was injected.
 async fn measured(
     order: Order,
     cluster: &mut Cluster,
@@ -179,7 +190,7 @@ async fn measured(
         return Ok(Effect::Measured(format!("ended with exit code 4, saying \"{cause}\"")));
     }
     let Some((now, at)) = reported_faults(cluster, node).await else {
-        // Another fault has stopped it meanwhile: the effect cannot be measured.
+        // Another fault has stopped the node in the meantime, so the effect cannot be measured.
         return Ok(Effect::None(format!("node {node} does not answer")));
     };
     let shown_us = float(now.clock_us.saturating_sub(before.clock_us));

@@ -15,7 +15,7 @@ use super::catalog::Damage;
 use crate::cluster::Cluster;
 use crate::cluster::node::Node;
 
-/// Blocks of the log, and pages of the tree; the first of each file is its header
+/// The size of a log block and of a tree page. The first block of each file is its header
 /// (`docs/reference/storage-format.md`).
 const BLOCK_LENGTH: usize = 4096;
 
@@ -23,38 +23,41 @@ const BTREES: [&str; 2] = ["store.btree", "store.encrypted"];
 
 const LSM_TABLES: &str = "store.lsm/tables";
 
-/// A node that starts on a damaged table finds it within this time: by a read, or by its scrub.
+/// The maximum time for a node that starts with a damaged table to find the damage, through a read
+/// or its scrub.
 const SCRUB_MAX: Duration = Duration::from_mins(2);
 
 /// A node that is down, with a damaged disk.
 pub(super) struct Damaged {
     damage: Damage,
     victim: usize,
-    /// There is at least one.
+    /// The damaged files, of which there is at least one.
     changes: Vec<Change>,
 }
 
 /// The damage to one file.
 struct Change {
     path: PathBuf,
-    /// The damaged file, kept open because its path can come to name another file. A start removes the tables that the
-    /// killed process had not finished, and gives their numbers to new tables.
+    /// The damaged file. It is kept open because its path may later refer to a different file. On
+    /// startup, a node removes the tables that the killed process had not finished, and reuses
+    /// their numbers.
     file: File,
-    /// Where it was damaged.
+    /// The offset of the damage.
     offset: usize,
-    /// What was there.
+    /// The original bytes at that offset.
     bytes: Vec<u8>,
-    /// The length of the file, if that changed.
+    /// The original length of the file, if the damage changed it.
     length: Option<u64>,
 }
 
 impl Change {
-    /// Whether the node has deleted the damaged file.
+    /// Returns whether the node has deleted the damaged file.
     fn is_removed(&self) -> bool {
         self.file.metadata().is_ok_and(|it| it.nlink() == 0)
     }
 
-    /// Whether a node's message names the damaged table, and not a later table with the same number.
+    /// Returns whether a node's message names the damaged table, rather than a later table with the
+    /// same number.
     fn is_named_in(&self, message: &str) -> bool {
         let name = self.path.file_name().unwrap_or_default();
         !self.is_removed() && message.contains(&format!("{LSM_TABLES}/{}`", name.display()))
@@ -68,7 +71,7 @@ impl Change {
         self.write(&self.bytes)
     }
 
-    /// Overwrites the damaged place, and syncs the file.
+    /// Writes `bytes` at the offset of the damage, and syncs the file.
     fn write(&self, bytes: &[u8]) -> Result<()> {
         let written = self.file.write_all_at(bytes, self.offset as u64);
         let synced = written.and_then(|()| self.file.sync_all());
@@ -94,7 +97,7 @@ fn change(damage: Damage, path: PathBuf) -> Result<Change> {
     let is_btree = BTREES.iter().any(|name| path.ends_with(name));
     let (offset, count) = match damage {
         Damage::FlipLog => (used(&content, BLOCK_LENGTH, end)?, 1),
-        // Behind the first block of checksums and the header, which is written twice.
+        // Start after the first block of checksums and the header, which is written twice.
         Damage::FlipTree if is_btree => (2 * BLOCK_LENGTH, end.saturating_sub(2 * BLOCK_LENGTH)),
         Damage::FlipTree => (content.len() / 2, 1),
         Damage::CutLog => {
@@ -123,14 +126,16 @@ fn change(damage: Damage, path: PathBuf) -> Result<Change> {
     Ok(change)
 }
 
-/// Starts the node on what it has, mends the disk where the node refuses, and starts it again.
+/// Starts the node on its damaged disk. If the node refuses to start, restores the damaged files
+/// and starts it again.
 pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effect> {
     let Damaged { damage, victim, changes } = damaged;
     let (node, Change { path, offset, bytes, .. }) = (cluster.node(victim), &changes[0]);
     let mut refused = node.start_or_refuse().await?;
     let is_table = path.parent().is_some_and(|it| it.ends_with(LSM_TABLES));
     if is_table && refused.is_none() {
-        // A start reads only a small part of each table.
+        // Startup reads only a small part of each table, so wait for the node to find the damage
+        // later.
         if node.storage_failed(SCRUB_MAX).await?.is_some() {
             refused = node.start_or_refuse().await?;
         } else if changes.iter().all(Change::is_removed) {
@@ -151,7 +156,7 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
             }
             changes.iter().try_for_each(Change::undo)?;
             cluster.start_stopped().await?;
-            // The node's own words: what is wrong and where.
+            // Report the node's own message, which says what is wrong and where.
             let words = words.split("ringleader: ").last().unwrap_or_default();
             Ok(Effect::of(damage != Damage::TearLog, format!("refused to start: {words}")))
         }
@@ -161,7 +166,8 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
     }
 }
 
-/// The B-tree, or all tables of the LSM tree: from outside it is unknown which of them are in use.
+/// Returns the B-tree file, or else all tables of the LSM tree, because the harness cannot tell
+/// which tables are in use.
 fn store_files(data: &Path) -> Result<Vec<PathBuf>> {
     if let Some(tree) = BTREES.iter().map(|name| data.join(name)).find(|it| it.exists()) {
         return Ok(vec![tree]);
@@ -177,7 +183,7 @@ fn store_files(data: &Path) -> Result<Vec<PathBuf>> {
     Ok(tables)
 }
 
-/// The last file of the log that holds something beside its header.
+/// Returns the last log segment that contains anything besides its header.
 fn last_segment(data: &Path) -> Result<PathBuf> {
     let directory = data.join("log");
     let entries = fs::read_dir(&directory);
@@ -194,11 +200,12 @@ fn last_segment(data: &Path) -> Result<PathBuf> {
     bail!("the log in {} holds nothing yet", directory.display());
 }
 
-/// One bit flips in each page: any single page may no longer be in use.
+/// Returns the pages with one bit flipped in each. Damaging a single page would not be enough,
+/// because that page might be unused.
 fn flipped(pages: &[u8]) -> Vec<u8> {
     let mut flipped = pages.to_vec();
     for page in flipped.chunks_mut(BLOCK_LENGTH) {
-        // Behind the kind of the page and its number of entries.
+        // Skip the page's kind and its number of entries.
         if let Some(byte) = page.iter_mut().skip(4).find(|byte| **byte != 0) {
             *byte ^= 4;
         }
@@ -206,7 +213,7 @@ fn flipped(pages: &[u8]) -> Vec<u8> {
     flipped
 }
 
-/// A byte in the middle of what is used between `from` and `end`.
+/// Returns the offset of the first nonzero byte at or after the midpoint between `from` and `end`.
 fn used(content: &[u8], from: usize, end: usize) -> Result<usize> {
     let middle = usize::midpoint(from, end.max(from));
     let byte = content[middle..end].iter().position(|byte| *byte != 0);

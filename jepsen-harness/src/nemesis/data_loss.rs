@@ -15,12 +15,13 @@ use super::{Effect, process};
 use crate::cluster::view::{Partition, View};
 use crate::cluster::{Cluster, RECOVERY_MAX};
 
-/// How long the node works after its directory was copied.
+/// How long the node keeps running after its directory is copied, and thus how stale the copy is.
 const COPY_AGE: Duration = Duration::from_secs(3);
 
 const REPLACED: &str = "the node has a new id, and its old id holds no replica";
 
-/// These nemeses. Their [`Harm`] is the nearest one. They cannot be combined with others.
+/// The nemeses that lose data. Their [`Harm`] is only the closest approximation. They cannot be
+/// combined with other nemeses.
 pub const ALL: &[Nemesis] = &[
     Nemesis {
         name: "old-copy",
@@ -56,7 +57,7 @@ pub const ALL: &[Nemesis] = &[
 pub(super) async fn inject(name: &str, cluster: &mut Cluster, victim: usize) -> Result<Effect> {
     let apis = cluster.node_apis();
     let before = View::until(&apis, ("every group has three copies", MOVES_MAX), is_whole).await?;
-    // A node that holds nothing has nothing to forget.
+    // Pick a node that holds a replica, because an empty node has no data to lose.
     let (victim, old) = before.busy_node(&apis, victim)?;
     if name.starts_with("old-copy") {
         roll_back(cluster, victim).await?;
@@ -71,7 +72,9 @@ pub(super) async fn inject(name: &str, cluster: &mut Cluster, victim: usize) -> 
     let view = View::until(&apis, wanted, |it| new_id(it).is_some()).await?;
     let (new, joined_ms) =
         (new_id(&view).context("it was just seen")?, started.elapsed().as_millis());
-    // A wiped node knows only the id in its file, so a later id of that machine is healed without a drain.
+    // Check the replica count rather than the node's state. A wiped node knows only the id in its
+    // configuration file, so if `old` is a later id of that machine, its replicas are replaced
+    // without a drain.
     let is_replaced = |it: &View| it.node(old).is_none_or(|it| it.replicas == 0) && is_whole(it);
     View::until(&apis, ("the old id holds no replica", MOVES_MAX), is_replaced).await?;
     Ok(Effect::Measured(format!(

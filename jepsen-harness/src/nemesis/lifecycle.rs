@@ -9,27 +9,28 @@ use super::{Effect, data_loss, packet_faults, partition, process, scaling};
 use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::proxy::{Condition, Imposed, Traffic};
 
-/// A nemesis that was injected and is not healed yet.
+/// A nemesis that has been injected and not yet healed.
 pub(super) enum Held {
-    /// These do not run.
+    /// The victims are not running.
     Down { victims: Vec<usize>, how: &'static str, answering: usize },
-    /// These are stopped where they stand.
+    /// The victims are paused.
     Paused { victims: Vec<usize>, answering: usize },
-    /// These have no network.
+    /// The victims have no network.
     Unplugged { victims: Vec<usize>, answering: usize },
-    /// A condition holds between nodes.
+    /// A condition is imposed on links between nodes.
     Links(Imposed, Condition),
-    /// A condition holds between clients and nodes.
+    /// A condition is imposed on links between clients and nodes.
     Clients(Imposed, Condition),
     /// A clock or disk fault is active.
     Injected(Injected),
-    /// A node is down, and its disk is not what it was.
+    /// A node is down, and its files are damaged.
     Files(Damaged),
-    /// It was over at once.
+    /// The fault is already complete, and needs no healing.
     Done(Effect),
 }
 
-/// Chooses the victim, by the seed or by role. `None`: all nodes.
+/// Chooses the victim by its role, or starting from the randomly `drawn` node. Returns `None` if
+/// the fault affects all nodes.
 pub(super) async fn victim(
     nemesis: &Nemesis,
     cluster: &mut Cluster,
@@ -37,7 +38,8 @@ pub(super) async fn victim(
     hit: &[usize],
 ) -> Result<Option<usize>> {
     let nodes = cluster.size();
-    // Two faults that are injected together hit different nodes where the seed has the choice.
+    // When the victim is chosen at random, prefer a node that no other part of the same fault has
+    // hit.
     let from_drawn = || (0..nodes).map(|step| (drawn + step) % nodes);
     let fresh = |node: &usize| !hit.contains(node);
     let one = |except: Option<usize>| {
@@ -107,8 +109,8 @@ pub(super) async fn begin(
     }
 }
 
-/// Heals it and says what was measured. What it stopped is started; [`Cluster::settled`] is for
-/// the caller, once everything is healed.
+/// Heals a nemesis, restarts any nodes that it stopped, and returns its measured effect. The caller
+/// must wait for [`Cluster::settled`] once every part is healed.
 pub(super) async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
     match held {
         Held::Down { victims, how, answering } => {

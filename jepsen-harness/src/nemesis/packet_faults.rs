@@ -17,7 +17,8 @@ pub(super) const REORDERING: Condition = Condition { swapped: 200, ..Condition::
 pub(super) const THROTTLED: Condition =
     Condition { bytes_per_second: Some(48 << 10), ..Condition::WHOLE };
 
-/// The effect of a packet fault: each kind that it includes must have hit at least one frame.
+/// Returns the effect of a packet fault. Each kind of disturbance in `condition` must have affected
+/// at least one frame.
 pub(super) fn effect(condition: Condition, traffic: Traffic) -> Effect {
     let Traffic { carried, held_back, .. } = traffic;
     if condition.stalled {

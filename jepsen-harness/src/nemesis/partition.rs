@@ -12,22 +12,23 @@ use crate::proxy::Traffic;
 /// The shape of a partition or packet fault: the directed links that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// Those from and to the victim.
+    /// The links from and to the victim.
     Around,
-    /// Those on which the victim sends.
+    /// The links on which the victim sends.
     From,
-    /// Those on which the victim receives.
+    /// The links on which the victim receives.
     To,
-    /// Those between the others: only the victim still reaches both.
+    /// The links between the other nodes, so that only the victim can still reach both of them.
     Between,
-    /// Those against the direction of a ring: each node hears one other, a different majority each.
+    /// All links except those from each node to the next in a ring. Each node hears from one other,
+    /// and so sees a different majority.
     AgainstRing,
     /// All links.
     Every,
 }
 
 impl Reach {
-    /// Whether it hits the link `from -> to` of a cluster of `nodes`.
+    /// Returns whether this shape includes the link `from -> to` in a cluster of `nodes` nodes.
     #[must_use]
     pub fn hits(self, victim: Option<usize>, from: usize, to: usize, nodes: usize) -> bool {
         let is_victim = |node: usize| victim.is_none_or(|victim| victim == node);
@@ -42,7 +43,8 @@ impl Reach {
     }
 }
 
-/// The effect of a partition: connections were closed or refused, and no byte crossed it.
+/// Returns the effect of a partition. Connections must have been closed or refused, and no bytes
+/// may have crossed.
 pub(super) fn effect(traffic: Traffic) -> Effect {
     let Traffic { dropped, refused, carried, .. } = traffic;
     let text = format!("{dropped} connections closed, {refused} refused, {carried} bytes carried");

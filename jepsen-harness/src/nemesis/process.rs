@@ -33,7 +33,7 @@ pub(super) async fn pause(cluster: &mut Cluster, victims: &[usize]) -> Result<us
     Ok(answering(cluster, victims).await)
 }
 
-/// Stops and starts every node, the one that leads now last.
+/// Stops and restarts every node in turn, with the current leader last.
 pub(super) async fn restart_each(cluster: &mut Cluster) -> Result<Effect> {
     let leader = cluster.leader(RECOVERY_MAX).await?;
     let nodes = cluster.size();
@@ -48,7 +48,7 @@ pub(super) async fn restart_each(cluster: &mut Cluster) -> Result<Effect> {
     Ok(Effect::of(stopped == nodes, text))
 }
 
-/// How many of the victims answer a status request.
+/// Returns how many of the victims answer a status request.
 pub(super) async fn answering(cluster: &mut Cluster, victims: &[usize]) -> usize {
     let mut answering = 0;
     for node in victims {

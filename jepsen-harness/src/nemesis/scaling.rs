@@ -1,5 +1,5 @@
-//! The faults of a cluster with partitions: nodes join, drain and die for good, and a zone, the control plane
-//! or the routers fail. They need [`crate::scenario::Scenario::partitions`].
+//! The faults of a cluster with partitions: nodes join, drain or die permanently, and a zone, the
+//! control plane or the routers fail. They require [`crate::scenario::Scenario::partitions`].
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,10 +18,12 @@ use crate::cluster::{Cluster, RECOVERY_MAX, ZONES};
 /// How long moving the replicas of one node may take, on a loaded machine.
 pub(super) const MOVES_MAX: Duration = Duration::from_mins(3);
 
-/// The time from the decision to heal until every partition must have three voters again.
+/// The target time from the control plane's decision to heal until every partition has three voters
+/// again.
 const VOTERS_TARGET: Duration = Duration::from_secs(5);
 
-/// These nemeses. Their [`Harm`] is the nearest one, and only says which others they may be combined with.
+/// The nemeses of a cluster with partitions. Their [`Harm`] is only the closest approximation, and
+/// determines only which other nemeses they can be combined with.
 pub const ALL: &[Nemesis] = &[
     Nemesis {
         name: "kill-for-good",
@@ -123,7 +125,7 @@ async fn kill_for_good(cluster: &mut Cluster, (victim, id): (usize, u64)) -> Res
     let is_healed = |it: &View| it.node(id).is_some_and(|it| it.replicas == 0) && is_well(it);
     View::until(&apis, ("every partition has three copies again", MOVES_MAX), is_healed).await?;
     let copies = decided.elapsed();
-    // It is a member of nothing any more, so its data is no longer needed.
+    // The node no longer belongs to any group, so its data is not needed.
     cluster.node(victim).wipe()?;
     cluster.start_stopped().await?;
     let api = cluster.node(victim).api();
@@ -151,14 +153,14 @@ async fn join(cluster: &mut Cluster) -> Result<Effect> {
     let wanted = ("the new node gets a replica", MOVES_MAX);
     let view = View::until(&apis, wanted, has_replicas).await?;
     let id = view.nodes.iter().find(is_it).context("it was just seen")?.id;
-    // Time for the copies to become voters and leaders.
+    // Give the new replicas time to become voters and leaders.
     sleep(Duration::from_secs(1)).await;
     let moved = drain(&apis, id).await?;
     node.stop().await?;
     Ok(Effect::of(moved > 0, format!("node {id} joined, got {moved} replicas and was drained")))
 }
 
-/// Empties a node, and returns how many replicas it held.
+/// Drains a node, and returns how many replicas it held.
 async fn drain(apis: &[SocketAddr], node: u64) -> Result<usize> {
     let before = View::until(apis, ("the control plane answers", RECOVERY_MAX), |_| true).await?;
     request_drain(apis, &format!("node={node}")).await?;

@@ -1,29 +1,30 @@
-//! The faults on one link, as a value that composes.
+//! The faults on one link, as a value that can be combined with others.
 
 use std::time::Duration;
 
-/// What a link does with what is sent on it. The default carries everything at once; several
-/// conditions on one link add up ([`Condition::and`]).
+/// The faults that a link applies to the data sent on it. The default forwards everything
+/// immediately. Several conditions on one link are combined with [`Condition::and`].
 ///
-/// Shares are in thousandths. They apply to whole frames between replicas, as the protocol's own
-/// network may lose, repeat and reorder *messages*; greetings pass, and requests that one node
-/// hands to another are lost at most: a TCP connection never repeats them, so nothing guards
-/// against that. On a connection that does not carry our frames a loss closes it.
+/// Probabilities are in thousandths. They apply to whole frames between replicas, because the
+/// protocol assumes a network that may lose, duplicate and reorder *messages*. Greetings always
+/// pass. A request that one node forwards to another may be lost, but is never duplicated or
+/// reordered, because TCP never does that and so nothing guards against it. On a connection that
+/// does not carry Ringleader's frames, a loss closes the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
-    /// Closes its connections, and every new one.
+    /// Whether the link closes its existing connections and every new one.
     pub cut: bool,
-    /// Keeps everything until healed.
+    /// Whether the link holds back all data until it is healed.
     pub stalled: bool,
-    /// Everything is so much later.
+    /// The fixed delay added to all data.
     pub delay: Duration,
-    /// And up to so much more, without changing the order.
+    /// The maximum additional random delay. It does not reorder data.
     pub jitter: Duration,
-    /// So many of a thousand frames never arrive.
+    /// The number of frames per thousand that are lost.
     pub lost: u32,
-    /// So many of a thousand messages arrive twice, the second time a little later.
+    /// The number of messages per thousand that arrive twice. The copy arrives a little later.
     pub doubled: u32,
-    /// So many of a thousand messages are overtaken by later ones.
+    /// The number of messages per thousand that are overtaken by later ones.
     pub swapped: u32,
     /// The bandwidth limit.
     pub bytes_per_second: Option<u32>,
@@ -46,7 +47,7 @@ impl Condition {
         bytes_per_second: None,
     };
 
-    /// Both at once.
+    /// Returns the condition that applies both `self` and `other`.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let slower = match (self.bytes_per_second, other.bytes_per_second) {

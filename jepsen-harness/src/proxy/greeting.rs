@@ -1,8 +1,8 @@
 //! Links for Ringleader nodes whose ids can change.
 //!
-//! A node with a new id announces one address to all its peers, so they must share a listener. The listener finds
-//! the link of a connection from the dialer's id in the first frame. Searching `/proc`, as for other systems, can
-//! take longer than the handshake allows.
+//! A node with a new id announces a single address to all its peers, so they must share a listener.
+//! The listener identifies a connection's link by the dialer's id in the first frame. Searching
+//! `/proc`, as is done for other systems, can take longer than the handshake allows.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,11 +18,13 @@ use super::{Accepting, Link, Links, State, facing, take};
 
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Gives the position of the node with an id, or `None` for another process, such as a router.
+/// A function that returns the index of the node with a given id, or `None` for another process,
+/// such as a router.
 pub(crate) type Positions = Arc<dyn Fn(u64) -> Option<usize> + Send + Sync>;
 
 impl Links {
-    /// As [`Links::open`], but all peers reach a node at one address. No fault affects other processes.
+    /// Like [`Links::open`], but all peers reach a node at one address. Connections from processes
+    /// other than the nodes are not affected by faults.
     pub(crate) async fn open_by_id(peers: &[SocketAddr], positions: Positions) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for (to, target) in peers.iter().enumerate() {
@@ -42,7 +44,8 @@ impl Links {
     }
 }
 
-/// `links` are indexed by the dialer. The node's link to itself, at `own`, also serves other processes.
+/// Accepts connections, and hands each to the dialer's link. `links` is indexed by dialer. The
+/// node's link to itself, at index `own`, also serves processes that are not nodes.
 async fn accept(listener: TcpListener, own: usize, links: Vec<Arc<State>>, positions: Positions) {
     for number in 1..u64::MAX {
         let Ok((stream, _)) = listener.accept().await else {
@@ -58,12 +61,14 @@ async fn accept(listener: TcpListener, own: usize, links: Vec<Arc<State>>, posit
     }
 }
 
-/// The id in the first frame, which stays unread. `None` if the connection does not begin with a greeting.
+/// Returns the dialer's id from the first frame, without consuming the frame. Returns `None` if the
+/// connection does not begin with a greeting.
 async fn dialer(stream: &TcpStream) -> Option<u64> {
     let mut bytes = [0; 24];
     loop {
         let length = stream.peek(&mut bytes).await.ok().filter(|&it| it > 0)?;
-        // The frame's type and payload: `Hello`, `Greeting` or `NodeGreeting` of `ringleader-wire`.
+        // Match on the frame's type and payload, which is a `Hello`, `Greeting` or `NodeGreeting`
+        // of `ringleader-wire`.
         match (bytes[3], bytes.get(12..length).unwrap_or_default()) {
             (1, [id, ..]) | (8, [0, 0, 0, 0, id, ..]) => return Some(u64::from(*id)),
             _ if length < bytes.len() => sleep(Duration::from_millis(1)).await,

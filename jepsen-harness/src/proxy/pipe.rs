@@ -1,8 +1,10 @@
-//! One direction of one connection: cut into frames, each with its fate, delivered when due.
+//! One direction of one connection. Splits the stream into frames, decides what happens to each,
+//! and delivers each when it is due.
 //!
-//! What is known of the bytes is what the wire format promises (`ringleader-wire`, module `frame`):
-//! 12 bytes of header, of which the first two are `RL`, the fourth is the kind of frame and the
-//! fifth to eighth its payload's length. Everything else passes as it comes.
+//! The pipe relies only on the frame header that the wire format defines (`ringleader-wire`, module
+//! `frame`). The header has 12 bytes: the first two are `RL`, the fourth is the kind of frame, and
+//! the fifth to eighth are the payload's length. A stream in any other format is forwarded without
+//! being split into frames.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,23 +17,28 @@ use crate::generator::Random;
 
 const HEADER_LENGTH: usize = 12;
 const MAGIC: &[u8] = b"RL";
-/// Kinds of frames. A greeting opens a connection; without it there is none.
+/// The frame kind of a greeting. A greeting is never dropped, because a connection cannot be
+/// established without it.
 const GREETING: u8 = 1;
-/// One replica to another, and one host to another.
+/// The frame kinds of messages between replicas, and of messages between hosts.
 const MESSAGES: [u8; 2] = [2, 9];
-/// Names the group of the frames that follow it. Losing it, or moving a message past it, would deliver messages to
-/// another group, which no network does. So each queued frame remembers its group, and the pipe names it on delivery.
+/// The frame kind that sets the group for the frames after it. Losing such a frame, or moving a
+/// message past it, would deliver messages to the wrong group, which no real network does. Each
+/// queued frame therefore remembers its group, and the pipe emits a group frame on delivery
+/// whenever the group changes.
 const GROUP: u8 = 5;
-/// The frame that names group 0, with its checksum. A connection begins in that group without naming it.
+/// The frame that selects group 0, with its checksum. A connection starts in that group without
+/// sending this frame.
 const FIRST_GROUP: [u8; 16] =
     [b'R', b'L', 2, GROUP, 4, 0, 0, 0, 0xb0, 0x66, 0x2e, 0x25, 0, 0, 0, 0];
-/// No frame is longer; what claims to be is not one of ours.
+/// The maximum length of a frame. A stream with a longer frame is treated as a foreign protocol.
 const FRAME_LENGTH_MAX: usize = 16 << 20;
 
-/// A frame that is overtaken, or comes a second time, is so much later, and up to twice as much.
+/// The minimum extra delay of a frame that is overtaken or duplicated. The actual delay is random,
+/// up to twice this.
 const LATE: Duration = Duration::from_millis(5);
 
-/// What happened to frames on the way in.
+/// Counts of what happened to the frames that were pushed into a pipe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fates {
     pub(super) delayed: u64,
@@ -44,28 +51,30 @@ pub(super) struct Fates {
 /// An encoded frame that names a group.
 type GroupFrame = Arc<[u8]>;
 
-/// What is under way in one direction.
+/// The data in flight in one direction of a connection.
 pub(super) struct Pipe {
     random: Random,
-    /// The beginning of a frame whose end has not come yet.
+    /// The bytes of an incomplete frame.
     partial: Vec<u8>,
-    /// Whether the first bytes were those of a frame; unknown before there are two.
+    /// Whether the stream consists of Ringleader frames. `None` until its first bytes have arrived.
     framed: Option<bool>,
-    /// By when it is due and in which order it came.
+    /// The queued frames with their groups, keyed by due time and then by order of arrival.
     queue: BTreeMap<(Instant, u64), (GroupFrame, Vec<u8>)>,
-    /// The group that the sender has named last.
+    /// The group that the sender most recently selected.
     sender_group: GroupFrame,
-    /// The group that was last named to the receiver.
+    /// The group that was most recently announced to the receiver.
     receiver_group: GroupFrame,
     queued_bytes: usize,
     arrived: u64,
-    /// Nothing that keeps its order is due before what came before it.
+    /// The due time of the last in-order frame. A later frame is never due earlier, unless it is
+    /// deliberately reordered.
     last_due: Option<Instant>,
-    /// When the slow line has sent what it was given.
+    /// The time at which a bandwidth-limited link will have sent everything queued so far.
     line_free: Option<Instant>,
 }
 
-/// A connection that cannot lose a frame without losing everything.
+/// The error for a loss on an unframed stream, which can only be simulated by closing the
+/// connection.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Broken;
 
@@ -85,7 +94,7 @@ impl Pipe {
         }
     }
 
-    /// A pipe that looks for no frames.
+    /// Creates a pipe that does not parse frames.
     pub(super) fn opaque(random: Random) -> Self {
         Self { framed: Some(false), ..Self::new(random) }
     }
@@ -94,12 +103,12 @@ impl Pipe {
         self.queued_bytes
     }
 
-    /// When the next piece is due.
+    /// Returns the time at which the next queued data is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.queue.first_key_value().map(|((due, _), _)| *due)
     }
 
-    /// Everything that is due by now, in order.
+    /// Removes and returns all data that is due by `now`, in order.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<u8> {
         let mut bytes = Vec::new();
         while let Some(first) = self.queue.first_entry() {
@@ -117,7 +126,7 @@ impl Pipe {
         bytes
     }
 
-    /// Takes what arrived and decides what becomes of each whole frame in it.
+    /// Adds received bytes, and decides what happens to each frame that they complete.
     pub(super) fn push(
         &mut self,
         bytes: &[u8],
@@ -132,7 +141,8 @@ impl Pipe {
         Ok(fates)
     }
 
-    /// The first whole frame; of a stream that is none of ours, whatever is there.
+    /// Removes and returns the first complete frame. For an unframed stream, returns all buffered
+    /// bytes.
     fn whole_frame(&mut self) -> Option<Vec<u8>> {
         if self.framed.is_none() && self.partial.len() >= MAGIC.len() {
             self.framed = Some(self.partial.starts_with(MAGIC));
@@ -145,14 +155,15 @@ impl Pipe {
                 }
                 length => length?,
             },
-            // A single byte is not yet known to be ours, but need not wait for the second.
+            // A single byte is too short to identify the stream, but forward it rather than wait
+            // for a second.
             Some(false) | None => self.partial.len(),
         };
         if length == 0 || self.partial.len() < length {
             return None;
         }
         if self.framed.is_none() {
-            // It has passed; what follows cannot be looked at any more.
+            // Once that byte is forwarded, the rest of the stream cannot be parsed as frames.
             self.framed = Some(false);
         }
         let rest = self.partial.split_off(length);
@@ -218,7 +229,8 @@ impl Pipe {
     }
 }
 
-/// The length of the frame that these bytes begin with, as soon as its header is there.
+/// Returns the total length of the frame at the start of `bytes`, once its length field has
+/// arrived.
 fn frame_length(bytes: &[u8]) -> Option<usize> {
     let payload = bytes.get(4..8)?.first_chunk::<4>()?;
     Some(HEADER_LENGTH + usize::try_from(u32::from_le_bytes(*payload)).unwrap_or(usize::MAX >> 1))
@@ -249,7 +261,8 @@ mod tests {
         Pipe::new(Random::new(1))
     }
 
-    /// What arrives in the end when these bytes are sent at once under a condition.
+    /// Sends `bytes` through a pipe under a condition, and returns everything that eventually
+    /// arrives.
     fn sent(bytes: &[u8], condition: Condition) -> (Vec<u8>, Fates) {
         let (mut pipe, now) = (pipe(), Instant::now());
         let fates = pipe.push(bytes, &condition, now).unwrap();
@@ -262,7 +275,7 @@ mod tests {
         greeting.into_iter().chain(messages).collect()
     }
 
-    /// The numbers of the messages, in the order of their arrival.
+    /// Returns the numbers of the messages, in order of arrival.
     fn numbers(bytes: &[u8]) -> Vec<u8> {
         let messages = &bytes[HEADER_LENGTH + 5..];
         messages.chunks(HEADER_LENGTH + 1).map(|chunk| chunk[HEADER_LENGTH]).collect()

@@ -1,8 +1,8 @@
 //! A listener that all peers of a node share, with a separate link for each peer.
 //!
-//! Ringleader nodes get one proxy address per pair, but etcd needs one address per member. The link of
-//! a connection is then identified by the process that opened it, which `/proc` reveals: the kernel
-//! lists each connection's socket and each process's sockets.
+//! Ringleader nodes get one proxy address per pair, but etcd needs one address per member. A
+//! connection's link is then identified by the process that opened it. That process is found
+//! through `/proc`, which lists each connection's socket and each process's sockets.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,10 +13,11 @@ use tokio::net::TcpListener;
 
 use super::{State, take};
 
-/// The process of each node that dials; 0 where none runs.
+/// The process id of each node, or 0 if the node is not running.
 pub type Dialers = Arc<Vec<AtomicU32>>;
 
-/// Accepts connections, and gives each to the link of the node that dials; `links` are by that node.
+/// Accepts connections, and hands each to the link of the node that dialed. `links` is indexed by
+/// that node.
 pub(super) async fn accept(listener: TcpListener, links: Vec<Arc<State>>, dialers: Dialers) {
     let Ok(address) = listener.local_addr() else { return };
     let mut connections = 0;
@@ -34,7 +35,8 @@ pub(super) async fn accept(listener: TcpListener, links: Vec<Arc<State>>, dialer
     }
 }
 
-/// The node whose process, or another in the group that it leads, holds the other end of this connection.
+/// Returns the node that holds the other end of a connection, either in its own process or in
+/// another process of its process group.
 fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Option<usize> {
     let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
     let socket = format!("socket:[{}]", socket_between(&sockets, from.port(), address.port())?);
@@ -56,11 +58,12 @@ fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Optio
 
 fn group_of(process: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // The state and the parent follow the name, and then the group.
+    // The fields after the name are the state, the parent and then the group.
     status.rsplit_once(") ")?.1.split(' ').nth(2)?.parse().ok()
 }
 
-/// The number of the socket at port `from` of a connection to port `to`, of the kernel's list.
+/// Finds the connection from port `from` to port `to` in the text of `/proc/net/tcp`, and returns
+/// the inode of its socket.
 fn socket_between(sockets: &str, from: u16, to: u16) -> Option<&str> {
     let port = |field: Option<&str>| {
         let (_, port) = field?.split_once(':')?;
@@ -69,7 +72,7 @@ fn socket_between(sockets: &str, from: u16, to: u16) -> Option<&str> {
     sockets.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(1);
         let ends = (port(fields.next()), port(fields.next()));
-        // State, queues, timer, retransmissions, user and timeout come before it.
+        // Skip the state, queues, timer, retransmissions, user and timeout to get to the inode.
         let socket = fields.nth(6)?;
         (ends == (Some(from), Some(to)) && socket != "0").then_some(socket)
     })
@@ -101,7 +104,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let held = tokio::net::TcpStream::connect(address).await.unwrap();
         let from = held.local_addr().unwrap();
-        // Another process of ours, which holds nothing: it waits for its standard input to end.
+        // Start a second process that holds no socket, and waits for its standard input to close.
         let mut other = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let dialers: Vec<AtomicU32> =
             [0, other.id(), std::process::id()].map(AtomicU32::new).into();

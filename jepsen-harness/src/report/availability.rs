@@ -1,5 +1,6 @@
-//! Availability as the Prometheus rules in `deploy/monitoring` define it: the share of requests that did not fail,
-//! in windows of five minutes, against 99.99 %. It is a measurement, and no part of the verdict.
+//! Measures availability as the Prometheus rules in `deploy/monitoring` define it: the share of
+//! requests that did not fail, in five-minute windows, with an objective of 99.99 %. This is only a
+//! measurement, and does not affect the verdict.
 
 use std::fmt;
 
@@ -10,13 +11,14 @@ use crate::history::{Line, OperationLine, Stage};
 
 pub(super) const WINDOW_SECONDS: u64 = 300;
 
-/// A window meets the objective if at most one of this many requests fails.
+/// A window meets the objective if at most one in this many requests fails.
 const REQUESTS_PER_FAILURE: u64 = 10_000;
 
 /// The reason recorded for a read that the server answered, but whose result the checker cannot use.
 pub(crate) const DISCARDED_READ: &str = "read over a new connection";
 
-/// Operations that end with these reasons were served: all but the first are answers with HTTP status 400.
+/// The failure reasons that still count as served requests. All but the first are responses with
+/// HTTP status 400.
 const SERVED: [&str; 6] = [
     DISCARDED_READ,
     "TransactionCanceledException",
@@ -34,7 +36,8 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// A window without requests is fully available.
+    /// Returns the share of requests that did not fail. A window without requests is fully
+    /// available.
     pub(super) fn ratio(self) -> f64 {
         1.0 - float(self.failed) / float(self.requests.max(1))
     }
@@ -52,7 +55,7 @@ pub struct Availability {
 }
 
 impl Availability {
-    /// Measures a history.
+    /// Measures the availability of a history.
     #[must_use]
     pub fn of(lines: &[Line]) -> Self {
         let mut windows = vec![Window::default()];
@@ -68,7 +71,7 @@ impl Availability {
         Self { windows }
     }
 
-    /// The figures as JSON.
+    /// Returns the figures as JSON.
     #[must_use]
     pub fn document(&self) -> Value {
         json!({

@@ -1,4 +1,4 @@
-//! Drawings of a run: latency and throughput over time, with the faults as bands behind them.
+//! Charts of a run: latency and throughput over time, with the faults as bands behind them.
 
 use std::fmt::Write as _;
 
@@ -7,24 +7,25 @@ use maud::{Markup, html};
 use super::statistics::{BUCKET_NS, Bucket, float, percentile};
 use crate::nemesis::FaultReport;
 
-/// The drawing's size and where its axes are, in its own units.
+/// The chart's width and the edges of its plot area, in SVG units.
 const WIDTH: f64 = 1000.0;
 const LEFT: f64 = 62.0;
 const RIGHT: f64 = 986.0;
 const TOP: f64 = 40.0;
 const BOTTOM: f64 = 246.0;
-/// Names of faults stand in two rows above the drawing.
+/// The height of a row of fault names. There are two such rows above the chart.
 const NAME_ROW: f64 = 14.0;
-/// About the width of a letter of such a name.
+/// The approximate width of a letter in a fault name.
 const LETTER: f64 = 6.6;
-/// Two rows of marks below the latency chart, and the time axis below them.
+/// The height of a row of marks. There are two such rows between the latency chart and its time
+/// axis.
 const MARK_ROW: f64 = 13.0;
 
 /// Latencies are drawn on a logarithmic scale from 0.1 ms to 10 s.
 const DECADE_FIRST: f64 = -1.0;
 const DECADES: f64 = 5.0;
 
-/// Seconds to horizontal position.
+/// The time axis, which converts seconds to horizontal positions.
 struct Time {
     seconds: f64,
 }
@@ -42,7 +43,7 @@ impl Time {
         self.x(seconds(ns))
     }
 
-    /// The left edge of a bucket.
+    /// Returns the position of a bucket's left edge.
     fn x_bucket(&self, index: usize) -> f64 {
         self.x_ns(index as u64 * BUCKET_NS)
     }
@@ -62,7 +63,7 @@ impl Time {
     }
 }
 
-/// Latency over time: p50 and p99 per 100 ms, and marks for what failed or is unknown.
+/// Draws latency over time: p50 and p99 per 100 ms, with marks for failed and unknown operations.
 pub(super) fn latency(buckets: &[Bucket], faults: &[FaultReport]) -> Markup {
     let time = Time::of(buckets);
     let marks_top = BOTTOM + 8.0;
@@ -88,7 +89,7 @@ pub(super) fn latency(buckets: &[Bucket], faults: &[FaultReport]) -> Markup {
     }
 }
 
-/// Operations per second over time, by how they ended.
+/// Draws operations per second over time, split by outcome.
 pub(super) fn throughput(buckets: &[Bucket], faults: &[FaultReport]) -> Markup {
     let time = Time::of(buckets);
     let per_second = 1e9 / float(BUCKET_NS);
@@ -124,7 +125,7 @@ pub(super) fn throughput(buckets: &[Bucket], faults: &[FaultReport]) -> Markup {
     }
 }
 
-/// The parts of a throughput column from the bottom up: name, start and count.
+/// Returns the segments of a throughput column from the bottom up, each as name, start and count.
 fn stacked(bucket: &Bucket) -> [(&'static str, u64, u64); 3] {
     let acknowledged = bucket.acknowledged();
     [
@@ -134,7 +135,8 @@ fn stacked(bucket: &Bucket) -> [(&'static str, u64, u64); 3] {
     ]
 }
 
-/// The faults: a band while one holds, a lighter one until the cluster has recovered.
+/// Draws the faults: a band while each is in effect, and a lighter band until the cluster has
+/// recovered.
 fn bands(time: &Time, faults: &[FaultReport], bottom: f64) -> Markup {
     let top = TOP - 4.0;
     html! {
@@ -153,11 +155,11 @@ fn bands(time: &Time, faults: &[FaultReport], bottom: f64) -> Markup {
     }
 }
 
-/// Where the names of the faults stand: above their bands, in the upper row where the lower one
-/// has no room, and never beyond the right edge.
+/// Returns the position of each fault's name. A name goes above its band, moves to the upper row if
+/// the lower one has no room, and never extends beyond the right edge.
 fn name_places(time: &Time, faults: &[FaultReport]) -> Vec<(f64, f64)> {
     let lower = TOP - 10.0;
-    // Where the last name of the lower row ends.
+    // The position at which the last name in the lower row ends.
     let mut taken = 0.0;
     let place = |fault: &FaultReport| {
         let width = LETTER * float(fault.title().chars().count() as u64);
@@ -172,7 +174,7 @@ fn name_places(time: &Time, faults: &[FaultReport]) -> Vec<(f64, f64)> {
     faults.iter().map(place).collect()
 }
 
-/// Kinds that share a colour.
+/// Returns the family of a fault kind, which determines its color.
 fn family(kind: &str) -> &'static str {
     if ["kill", "restart", "rolling"].iter().any(|stem| kind.starts_with(stem)) {
         "kill"
@@ -187,7 +189,8 @@ fn family(kind: &str) -> &'static str {
     }
 }
 
-/// A row of marks, one per bucket that has something to mark, darker where there is more.
+/// Draws a row with a mark for each bucket whose count is nonzero. A higher count gives a darker
+/// mark.
 fn marks(
     time: &Time,
     buckets: &[Bucket],
@@ -209,7 +212,8 @@ fn marks(
     }
 }
 
-/// A line through the percentiles, broken where nothing was acknowledged.
+/// Returns an SVG path through one percentile of each bucket, with gaps where nothing was
+/// acknowledged.
 fn latency_path(buckets: &[Bucket], time: &Time, percent: usize) -> String {
     let mut path = String::new();
     let mut pen_down = false;
@@ -220,7 +224,8 @@ fn latency_path(buckets: &[Bucket], time: &Time, percent: usize) -> String {
         };
         let x = f64::midpoint(time.x_bucket(index), time.x_bucket(index + 1));
         let y = latency_y(float(latency_ns) / 1e6);
-        // A lone bucket becomes a dot: a line of no length with round caps.
+        // Start each segment with a zero-length line, whose round caps draw an isolated bucket as a
+        // dot.
         let (command, dot) = if pen_down { ('L', "") } else { ('M', "h0") };
         write!(path, "{command}{x:.1} {y:.1}{dot}").expect("a string takes everything");
         pen_down = true;
@@ -241,7 +246,7 @@ fn decade_name(power: f64) -> String {
     }
 }
 
-/// A round number of about this size: 1, 2 or 5 with zeros.
+/// Rounds `size` up to 1, 2 or 5 times a power of ten.
 fn round_step(size: f64) -> f64 {
     let power = 10_f64.powf(size.max(1.0).log10().floor());
     let round = [1.0, 2.0, 5.0, 10.0].into_iter().map(|digit| digit * power);
@@ -256,12 +261,12 @@ fn tenths(bucket: usize) -> String {
     format!("{}.{}", bucket / 10, bucket % 10)
 }
 
-/// Positions with two digits: finer than any screen.
+/// Formats a coordinate with two decimal places, which is finer than any screen can show.
 fn px(value: f64) -> String {
     format!("{value:.2}")
 }
 
-/// A small non-negative count of ticks as an integer.
+/// Rounds a small nonnegative count of ticks down to an integer.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

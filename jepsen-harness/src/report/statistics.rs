@@ -8,26 +8,26 @@ use crate::nemesis::FaultReport;
 /// The length of a bucket.
 pub const BUCKET_NS: u64 = 100_000_000;
 
-/// What ended in one bucket.
+/// The operations that ended in one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bucket {
     /// Latencies of the acknowledged operations, sorted, in nanoseconds.
     pub latencies_ns: Vec<u64>,
-    /// Operations that failed.
+    /// The number of operations that failed.
     pub failed: u64,
-    /// Operations that are unknown.
+    /// The number of operations with an unknown outcome.
     pub unknown: u64,
 }
 
 impl Bucket {
-    /// Operations that were acknowledged.
+    /// Returns the number of acknowledged operations.
     #[must_use]
     pub fn acknowledged(&self) -> u64 {
         self.latencies_ns.len() as u64
     }
 }
 
-/// Buckets from the start of the run to its last operation.
+/// Groups the operations into buckets, from the start of the run to its last operation.
 #[must_use]
 pub fn buckets(lines: &[Line]) -> Vec<Bucket> {
     let mut invoked: BTreeMap<Process, u64> = BTreeMap::new();
@@ -39,7 +39,7 @@ pub fn buckets(lines: &[Line]) -> Vec<Bucket> {
             continue;
         }
         let index = usize::try_from(line.time / BUCKET_NS).unwrap_or(usize::MAX);
-        // Times are sorted, so this grows by what the run really lasted.
+        // Times are sorted, so the list grows only to the actual length of the run.
         while buckets.len() <= index {
             buckets.push(Bucket::default());
         }
@@ -60,21 +60,22 @@ pub fn buckets(lines: &[Line]) -> Vec<Bucket> {
     buckets
 }
 
-/// The smallest value that at least `percent` of a sorted slice do not exceed.
+/// Returns a percentile of a sorted slice: the smallest value that is at least as large as
+/// `percent` percent of the values.
 #[must_use]
 pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.saturating_sub(1)).copied()
 }
 
-/// A count as a number to draw or divide with.
+/// Converts a count to a float, for drawing or division.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "drawings need no more than 52 bits")]
 pub fn float(count: u64) -> f64 {
     count as f64
 }
 
-/// All latencies of a run together, sorted.
+/// Returns all latencies of a run, sorted.
 #[must_use]
 pub fn latencies_ns(buckets: &[Bucket]) -> Vec<u64> {
     let mut all: Vec<u64> =
@@ -83,7 +84,7 @@ pub fn latencies_ns(buckets: &[Bucket]) -> Vec<u64> {
     all
 }
 
-/// The longest time within `from..to` in which nothing was acknowledged.
+/// Returns the longest interval within `from..to` in which no operation was acknowledged.
 #[must_use]
 pub fn longest_silence_ns(lines: &[Line], from: u64, to: u64) -> u64 {
     let mut longest = 0;
@@ -101,16 +102,16 @@ pub fn longest_silence_ns(lines: &[Line], from: u64, to: u64) -> u64 {
 /// The length of a window of availability.
 pub const WINDOW_NS: u64 = 5_000_000_000;
 
-/// What ended in one window.
+/// The operations that ended in one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Window {
-    /// Operations that were acknowledged.
+    /// The number of acknowledged operations.
     pub acknowledged: u64,
-    /// All that ended.
+    /// The number of operations that ended, with any outcome.
     pub ended: u64,
 }
 
-/// Windows of 5 s from the start of the run to its last operation.
+/// Groups the operations into 5-second windows, from the start of the run to its last operation.
 #[must_use]
 pub fn windows(lines: &[Line]) -> Vec<Window> {
     let mut windows: Vec<Window> = Vec::new();
@@ -129,7 +130,7 @@ pub fn windows(lines: &[Line]) -> Vec<Window> {
     windows
 }
 
-/// How long after this moment the first write was acknowledged that began after it.
+/// Returns the time from `from` to the first acknowledgment of a write that began after `from`.
 #[must_use]
 pub fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
     let mut begun: BTreeSet<Process> = BTreeSet::new();
@@ -153,7 +154,8 @@ pub fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
     None
 }
 
-/// Not so if its condition failed, or if it is a transaction that only read.
+/// Returns whether a completed operation wrote anything. It did not if its condition failed, or if
+/// it was a read-only transaction.
 fn wrote(line: &OperationLine) -> bool {
     if line.f == Function::Txn {
         let steps = line.fields.get("value").and_then(serde_json::Value::as_array);
@@ -162,8 +164,9 @@ fn wrote(line: &OperationLine) -> bool {
     !line.fields.contains_key("failed")
 }
 
-/// Milliseconds from the start of a fault to the next acknowledged write, if there was one. Only writes
-/// that began after its injection count: a leader that is about to be killed still answers.
+/// Returns the milliseconds from the start of a fault to the next acknowledged write, if there was
+/// one. Only writes that began after the fault was fully injected count, because a leader that is
+/// about to be killed still answers.
 #[must_use]
 pub fn next_write_ms(lines: &[Line], fault: &FaultReport) -> Option<u64> {
     let acknowledged_ns = fault.struck_ns + writes_again_ns(lines, fault.struck_ns)?;
@@ -230,7 +233,7 @@ mod tests {
             windows(&lines),
             [Window { acknowledged: 2, ended: 2 }, Window { acknowledged: 1, ended: 2 }]
         );
-        // The one that was under way since before does not show that new ones work.
+        // A write that was already in progress does not show that new writes succeed.
         assert_eq!(writes_again_ns(&lines, 4_000 * MS), Some(1_300 * MS));
         assert_eq!(writes_again_ns(&lines, 5_000 * MS), None);
     }

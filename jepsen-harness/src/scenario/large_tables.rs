@@ -1,5 +1,6 @@
-//! Makes the workloads' tables larger than the nodes' memory, with items that no workload touches. One client
-//! keeps rewriting them, so the nodes flush, evict and fetch throughout the run.
+//! Makes the workloads' tables larger than the nodes' memory, by adding items that no workload
+//! touches. One client keeps rewriting those items, so that the nodes flush, evict and fetch
+//! throughout the run.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,12 +17,13 @@ use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::Kind;
 
 const GROUPS: usize = 4;
-/// The smallest budget that a node accepts.
+/// The smallest memory budget that a node accepts.
 const MEMORY_BYTES: usize = 1 << 20;
-/// Each table gets twice the budget.
+/// The number of items added to each table. Together they are twice the size of the memory budget.
 const ITEMS: usize = 256;
 const ITEM_BYTES: usize = 2 * MEMORY_BYTES / ITEMS;
-/// The pause between two rewrites. The client writes about one budget each second.
+/// The pause between two rewrites. With it, the client writes about one memory budget's worth of
+/// data per second.
 const PAUSE: Duration = Duration::from_millis(5);
 const REQUEST_MAX: Duration = Duration::from_secs(1);
 
@@ -29,7 +31,7 @@ pub(super) fn settings() -> String {
     format!("groups = {GROUPS}\nmemory_bytes = {MEMORY_BYTES}\ncheckpoint_bytes = 262144\n")
 }
 
-/// The added items, and the client that rewrites them until this is checked or dropped.
+/// The added items, and the client that rewrites them until this value is checked or dropped.
 pub(crate) struct Padding {
     items: Vec<(Kind, usize)>,
     apis: Vec<SocketAddr>,
@@ -52,7 +54,8 @@ impl Padding {
         Ok(Self { items, apis: apis.to_vec(), rewriting })
     }
 
-    /// After the faults: every item is intact, and the nodes have had to read from their disks.
+    /// Checks after the faults that every item is intact, and that the nodes have had to read from
+    /// disk.
     pub(crate) async fn check(mut self) -> Row {
         const PART: &str = "large tables";
         self.rewriting.shutdown().await;
@@ -93,14 +96,15 @@ fn key(kind: Kind, number: usize) -> Value {
     key
 }
 
-/// An item always has the same content, so the outcome of a rewrite does not matter. It does not compress.
+/// Builds the `PutItem` request for one item. The content is random, so that it does not compress,
+/// and is the same every time, so that the outcome of a rewrite does not matter.
 fn put(kind: Kind, number: usize) -> Value {
     let mut random = Random::new(number as u64);
     let letter = |_| char::from(b'a' + random.below(26).to_le_bytes()[0]);
     let mut item = key(kind, number);
     item["padding"] = json!({"S": (0..ITEM_BYTES).map(letter).collect::<String>()});
     if kind == Kind::Index {
-        // Every item of this table is in every index.
+        // Set the index keys, because every item of this table must be in every index.
         item["g"] = item["k"].clone();
         item["v"] = json!({"N": "-1"});
     }
@@ -134,7 +138,7 @@ pub(super) async fn insist(client: &mut Client, operation: &str, body: &Value) -
     }
 }
 
-/// How many reads a node has had to serve from its disk since it last started.
+/// Returns how many reads a node has had to serve from disk since it last started.
 async fn misses_of(api: SocketAddr) -> Option<u64> {
     let body = http::get(api, "/metrics", RECOVERY_MAX).await?;
     let text = String::from_utf8_lossy(&body);

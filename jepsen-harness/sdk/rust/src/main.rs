@@ -1,5 +1,6 @@
-//! The AWS SDK for Rust, once through the most common calls: `sdk-rust ENDPOINT`. Says `ok`,
-//! or panics at the first answer that is not what AWS documents.
+//! A smoke test that makes each of the most common calls through the AWS SDK for Rust. Run it as
+//! `sdk-rust ENDPOINT`. It prints `ok`, or panics at the first response that differs from what AWS
+//! documents.
 
 use aws_sdk_dynamodb::Client;
 use aws_sdk_dynamodb::client::Waiters;

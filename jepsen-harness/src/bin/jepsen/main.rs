@@ -159,11 +159,11 @@ struct RunArguments {
     /// Run four groups on each node, with tables that are larger than its memory budget.
     #[arg(long)]
     large_tables: bool,
-    /// Run five nodes in three zones and two routers, and grow each table to so many partitions
+    /// Run five nodes in three zones and two routers, and grow each table to this many partitions
     /// during the load.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
     partitions: Option<u16>,
-    /// Split at this size, and grow the tables before the load instead of during it.
+    /// Split partitions at this size, and grow the tables before the load instead of during it.
     #[arg(long, value_name = "BYTES", requires = "partitions")]
     #[arg(value_parser = clap::value_parser!(u64).range(1024..))]
     partition_bytes: Option<u64>,
@@ -202,7 +202,7 @@ fn archive() -> Archive {
     Archive::new(results_directory("jepsen"))
 }
 
-/// The directory and the arguments of a recorded run, by its number or its directory.
+/// Returns the directory and the arguments of a recorded run, given its number or its directory.
 fn recorded(run: &str) -> Result<(PathBuf, RunArguments), Failure> {
     let directory = run.parse().map_or_else(|_| run.into(), |number| archive().directory(number));
     let record = Record::read(&directory).map_err(Failure::with(UNUSABLE))?;
@@ -274,7 +274,8 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         let ended = system.run(&arguments, seed, &directory, &|text| progress.say(text)).await;
         let finished = match ended {
             Ok(finished) => finished,
-            // The reports are still written, and a violation in an earlier seed keeps its exit code.
+            // Stop here but do not fail, so that the reports are still written and a violation in
+            // an earlier seed keeps its exit code.
             Err(Failure { code: VOID, error }) => {
                 let cause = format!("{error:#}");
                 output::tell(&format!("error: {cause}"));
@@ -328,7 +329,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
     })
 }
 
-/// What one run came to, for people.
+/// Formats the result of one run as text.
 fn text(seed: u64, directory: &Path, finished: &Finished) -> String {
     let outcome = &finished.outcome;
     let mut drawings = String::new();
@@ -345,7 +346,7 @@ fn text(seed: u64, directory: &Path, finished: &Finished) -> String {
     )
 }
 
-/// What does the run of one seed again.
+/// Returns the command-line arguments that repeat the run of one seed.
 fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
     let (workloads, faults) = system.names();
     let name = |value: &dyn Fn() -> Option<PossibleValue>| {
@@ -394,7 +395,7 @@ fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
     words
 }
 
-/// The value of `--faults` for these faults.
+/// Formats these faults as a value for `--faults`.
 fn fault_list(faults: &[String]) -> String {
     if faults.is_empty() { "none".to_owned() } else { faults.join(",") }
 }

@@ -1,4 +1,5 @@
-//! `jepsen shrink`: reruns a failing run with less and less in it.
+//! `jepsen shrink`: repeats a failing run with fewer workloads, fewer faults and less time, to find
+//! a smaller run that still fails.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,13 +22,13 @@ use crate::{Expected, RunArguments, fault_list, recorded, words};
 pub(crate) struct Arguments {
     /// The run's number in `jepsen list`, or its directory.
     run: String,
-    /// The most runs that the search may make.
+    /// The maximum number of runs that the search may make.
     #[arg(long, default_value_t = 24, value_parser = value_parser!(u64).range(1..=10_000))]
     max_runs: u64,
     /// How many runs a candidate gets before it counts as passing.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..=100))]
     attempts: u64,
-    /// How many further runs, with new seeds, measure how often the result fails.
+    /// The number of extra runs, with new seeds, that measure how often the result fails.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..=1_000))]
     confirm: u64,
     /// Print one JSON document on standard output.
@@ -40,7 +41,8 @@ struct Reruns {
     directory: PathBuf,
     progress: Progress,
     count: u64,
-    /// The checks that the original run violates. Another violation is another bug.
+    /// The checks that the original run violates. A violation of any other check is a different
+    /// bug, and does not count.
     violated: BTreeSet<String>,
     /// The command and the directory of the last run that failed.
     last_failure: (String, PathBuf),
@@ -64,7 +66,8 @@ impl Reruns {
             Err(failure) if failure.code == VOID && self.count > 1 => Vec::new(),
             Err(failure) => return Err(failure),
         };
-        // With several workloads, each check has its workload's name in front.
+        // With several workloads, each check's name is prefixed with its workload. Strip the
+        // prefix, because a candidate may have only one workload.
         let violated = rows.iter().filter(|row| row.verdict == Verdict::Violated);
         let violated: BTreeSet<String> =
             violated.filter_map(|row| row.part.rsplit(": ").next()).map(str::to_owned).collect();
@@ -103,7 +106,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<u8, Failure> {
     let (progress, violated, last_failure) =
         (Progress::start(), BTreeSet::new(), Default::default());
     let mut reruns = Reruns { original, directory, progress, count: 0, violated, last_failure };
-    // The recorded seed is the one most likely to fail.
+    // Start with the recorded seed, which is the most likely to fail.
     while !reruns.fails(&first, 0).await? {
         if reruns.count >= attempts.min(max_runs) {
             let error = anyhow::anyhow!(
@@ -118,7 +121,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<u8, Failure> {
         shrink(first.clone(), attempts, left, async |it, attempt| reruns.fails(it, attempt).await)
             .await?;
     let (searched, smallest, mut failures) = (reruns.count, &shrunk.smallest, 0);
-    // The runs of the search were chosen for failing, so they do not count.
+    // Measure the failure rate with new seeds. The search's own runs were selected because they
+    // failed, so they would bias it.
     for number in 0..confirm {
         failures += u64::from(reruns.fails(smallest, attempts + number).await?);
     }

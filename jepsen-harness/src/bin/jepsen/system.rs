@@ -25,7 +25,7 @@ const EXTERNAL_FAULTS: &str = "cut-clients";
 
 /// A system with its workloads and faults.
 pub(crate) enum System {
-    /// One whose API the harness speaks.
+    /// A system whose API the harness implements itself.
     Known {
         workloads: Vec<Kind>,
         faults: Vec<Fault>,
@@ -37,7 +37,8 @@ pub(crate) enum System {
 }
 
 impl System {
-    /// Checks the arguments. `prepare` runs before anything is built.
+    /// Validates the arguments, and sets up the system that they describe. Calls `prepare` after
+    /// validation, but before any program is built.
     pub(crate) fn of(
         arguments: &RunArguments,
         prepare: impl FnOnce() -> Result<(), Failure>,
@@ -67,7 +68,7 @@ impl System {
         Ok(Self::Known { workloads, faults, target, server, scenario })
     }
 
-    /// The names of its workloads, and of its faults.
+    /// Returns the names of the system's workloads and of its faults.
     pub(crate) fn names(&self) -> (Vec<String>, Vec<String>) {
         let (workloads, faults) = match self {
             Self::Known { workloads, faults, .. } => {
@@ -81,7 +82,7 @@ impl System {
         )
     }
 
-    /// Runs one seed, and leaves its record and its report in `directory`.
+    /// Runs one seed, and writes its record and its report to `directory`.
     pub(crate) async fn run(
         &self,
         arguments: &RunArguments,
@@ -135,7 +136,7 @@ impl System {
     }
 }
 
-/// The command with these arguments, as it is typed in a shell.
+/// Formats the `jepsen` command with these arguments, quoted for a shell.
 pub(crate) fn command_line(words: &[String]) -> String {
     let quoted = words.iter().map(|word| {
         let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=+,./:".contains(it));
@@ -158,7 +159,8 @@ fn fit(seconds: u64, faults: &[Fault]) -> Result<(), Failure> {
     )))
 }
 
-/// The test that `--target exec` describes.
+/// Loads the test for `--target exec`, or returns `None` for any other target. Rejects options that
+/// do not apply to the target.
 fn test(arguments: &RunArguments) -> Result<Option<Test>, Failure> {
     let is_exec = arguments.target == TargetName::Exec;
     let options = [
@@ -200,7 +202,8 @@ fn load(arguments: &RunArguments) -> (Load, Size) {
     (load, Size { keys: keys.into(), operations_per_key })
 }
 
-/// The API to use, and the external servers. If there are any, no node is started.
+/// Returns the API to use and the addresses of the external servers. If there are external servers,
+/// the harness starts no nodes.
 fn target(
     arguments: &RunArguments,
     workloads: &[Kind],

@@ -9,10 +9,11 @@ use rustix::process::{Pid, setpriority_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-/// The nice value of the build. The models get the processors first, because their verdict is ready sooner.
+/// The nice value of the build. Checking the models has priority, because it gives a verdict
+/// sooner.
 const NICE: i32 = 15;
 
-/// A run of cargo in the background. Dropping it ends cargo.
+/// A cargo build that runs in the background. Dropping this value kills cargo.
 pub(crate) struct Building {
     cargo: Child,
     /// The names of the programs, for messages.
@@ -20,15 +21,17 @@ pub(crate) struct Building {
 }
 
 impl Building {
-    /// Starts to build the programs. Returns `None` outside a checkout, where the programs are installed.
+    /// Starts building the programs. Returns `None` outside a checkout, where the programs are
+    /// already installed.
     pub(crate) fn start(programs: &[Program]) -> Result<Option<Self>> {
         let Some(command) = build_in_checkout(programs) else { return Ok(None) };
         let mut command = Command::from(command);
-        // Cargo's messages wait in the pipe, so that they do not break up those of the models.
+        // Leave cargo's messages in the pipe for now, so that they do not interleave with the model
+        // checker's output.
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let cargo = command.kill_on_drop(true).spawn().context("cannot start cargo")?;
         if let Some(pid) = cargo.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            // A refusal means that the priority is lower already.
+            // Ignore an error, which means that the priority is already lower.
             let _ = setpriority_process(Some(pid), NICE);
         }
         let names: Vec<_> = programs.iter().map(|program| program.name).collect();
@@ -40,7 +43,7 @@ impl Building {
         self.cargo.try_wait().is_ok_and(|status| status.is_some_and(|it| it.success()))
     }
 
-    /// Passes cargo's messages on, and waits until cargo has ended.
+    /// Forwards cargo's messages, and waits for cargo to exit.
     pub(crate) async fn finish(mut self) -> Result<()> {
         let messages = self.cargo.stderr.take().context("cargo has no standard error")?;
         let mut lines = BufReader::new(messages).split(b'\n');

@@ -85,16 +85,20 @@ struct Arguments {
     completions: Option<clap_complete::Shell>,
 }
 
-/// What the clients do, all at once: items, transactions, indexes, and eventual reads.
+/// The workloads, which all run at once: items, transactions, indexes, and eventually consistent
+/// reads.
 const WORKLOADS: [Kind; 4] = [Kind::Item, Kind::Bank, Kind::Index, Kind::Sessions];
-/// The faults, each injected within 30 s: processes, network, clock and disk, alone and mixed.
+/// The faults, all of which are injected within 30 s. They affect processes, the network, clocks
+/// and disks, alone and in combination.
 const FAULTS: &str = "kill-leader,pause-leader+delay,isolate-leader,bridge+lose,power-loss,\
     slow-clock+slow-disk-leader,ring+repeat";
-/// A fault each 4 s of load at least: 5 in 20 s.
+/// A run must inject at least one fault for this many seconds of load, for example 5 faults in 20
+/// s.
 const SECONDS_PER_FAULT: u64 = 4;
-/// How long the load lasts.
+/// The default duration of the load, in seconds.
 const SECONDS: u64 = 30;
-/// How long it lasts on the cluster of a mutant, and how often until its history shows the bug.
+/// The default duration of the load for a mutant, in seconds. The run is tried up to
+/// `MUTANT_ATTEMPTS` times, until its history shows the bug.
 const MUTANT_SECONDS: u64 = 10;
 const MUTANT_ATTEMPTS: u64 = 5;
 
@@ -111,24 +115,27 @@ struct Findings {
     rows: Vec<Row>,
     diagrams: Vec<(String, String)>,
     models: Vec<Exploration>,
-    /// The comparisons with stateright; they are in `rows` too.
+    /// The comparisons with stateright. They are also in `rows`.
     cross_checks: Vec<Row>,
-    /// The verdict of the simulator, if it is installed; it is in `rows` too.
+    /// The verdict of the simulator, if it is installed. It is also in `rows`.
     simulation: Option<Row>,
-    /// Whether the code refines the proved protocols, if `prove` is installed; it is in `rows` too.
+    /// The verdict on whether the code refines the proved protocols, if `prove` is installed. It is
+    /// also in `rows`.
     refinement: Option<Row>,
     mutant: Option<CheckedMutant>,
     outcome: Option<Outcome>,
-    /// One row for the refinement on the cluster's recordings, and one for each further scenario. Their parts are in `rows`.
+    /// The summary rows for the refinement check of the cluster's recordings and for each
+    /// additional scenario. Their individual checks are in `rows`.
     scenarios: Vec<Row>,
-    /// What the installed programs cannot check.
+    /// Descriptions of the checks that the installed programs do not support.
     unsupported: Vec<String>,
     /// The time spent waiting for cargo, which does not count as checking.
     build_seconds: f64,
 }
 
 impl Findings {
-    /// A part that came to no verdict must not hide what the others came to.
+    /// Records that a part failed to reach a verdict, so that the other parts can still report
+    /// theirs.
     fn void(&mut self, part: &str, error: &anyhow::Error) {
         self.rows.push(Row::new(part, Verdict::Void, format!("{error:#}")));
     }
@@ -147,7 +154,7 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
         None => None,
     };
     if mutant.is_some() {
-        // Refused now and not after the build.
+        // Reject a seed that would overflow now, rather than after the build.
         command::last_seed(arguments.seed, MUTANT_ATTEMPTS)?;
     }
     let out = arguments.out.clone().unwrap_or_else(|| results_directory("verify"));
@@ -187,7 +194,7 @@ async fn clean(
 ) -> Result<(), Failure> {
     let given = arguments.server.as_ref();
     let find_server = || command::programs(given, &[]).map(|(server, _)| server);
-    // A server that cannot be used is refused before anything is built or checked.
+    // Reject an unusable server before anything is built or checked.
     let is_built_later = given.is_none() && build_in_checkout(&[]).is_some();
     let server = (!is_built_later).then(find_server).transpose()?;
     let model = command::program(MODEL)?;
@@ -207,7 +214,7 @@ async fn clean(
         building.finish().await.map_err(Failure::with(BROKEN))?;
     }
     let server = server.map_or_else(find_server, Ok)?;
-    // An installation from before the simulator was part of this may lack it, and likewise `prove`.
+    // The simulator and `prove` are optional, because an older installation may not include them.
     let simulator = find(&[SIMULATOR]).unwrap_or_default();
     let prover = find(&[PROVER]).unwrap_or_default().pop();
     findings.build_seconds += progress.seconds() - idle_since;
@@ -291,7 +298,8 @@ async fn check_clusters(
     progress.clear();
 }
 
-/// A tree with a mutant applied: its model, and its cluster if the bug shows there.
+/// Checks a copy of the source with a mutant applied: first its model, and then a real cluster if
+/// the mutant's file describes a cluster run.
 async fn mutated(
     arguments: &Arguments,
     name: &str,
@@ -333,12 +341,12 @@ async fn mutated(
     Ok(())
 }
 
-/// Faults of the catalog.
+/// Looks up a comma-separated list of faults in the catalog.
 fn faults(names: &str) -> Vec<Fault> {
     catalog::faults(names).expect("these are in the catalog")
 }
 
-/// The exit code for a mutant, and a clear line about it.
+/// Prints whether the mutant was killed, and returns the corresponding exit code.
 fn killed(name: &str, findings: &Findings) -> u8 {
     let missed: Vec<&str> = findings
         .rows
@@ -361,7 +369,7 @@ fn plan(
     out: &Path,
     (workloads, faults): (&[Kind], &[Fault]),
 ) -> Plan {
-    // Of a mutant any effect will do.
+    // A mutant's run needs no minimum number of faults, because any violation kills the mutant.
     let faults_min =
         if arguments.mutant.is_some() { 0 } else { arguments.seconds() / SECONDS_PER_FAULT };
     Plan {
@@ -380,7 +388,7 @@ fn plan(
     }
 }
 
-/// Writes everything that was found, and returns what to print.
+/// Writes the HTML report and any JUnit file, and returns the text to print.
 fn conclude(
     arguments: &Arguments,
     out: &Path,
@@ -439,7 +447,7 @@ fn conclude(
     Ok(text + &format!("{title}: {verdict} ({seconds:.0} s); report: {}\n", file.display()))
 }
 
-/// What this run does not cover, and the commands that do.
+/// Lists what this run does not cover, with the commands that do.
 fn skipped(findings: &Findings) -> Vec<String> {
     let (jepsen, model) = (invocation("jepsen"), invocation("model"));
     [

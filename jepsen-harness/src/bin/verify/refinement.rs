@@ -14,7 +14,7 @@ use crate::Findings;
 
 pub(crate) const PROVER: Program = Program { package: "ringleader-refinement", name: "prove" };
 
-/// What `prove --json` says.
+/// The output of `prove --json`.
 #[derive(Deserialize)]
 struct Document {
     verdict: String,
@@ -29,7 +29,8 @@ struct Check {
     explanation: String,
 }
 
-/// Checks the edges of small models and random walks, adds their row to the findings, and returns their verdict.
+/// Checks refinement on the edges of small models and on random walks. Adds a row to the findings,
+/// and returns its verdict.
 pub(crate) async fn of_models(prover: &Path, seed: u64, findings: &mut Findings) -> Verdict {
     let seed = (seed % u64::from(u32::MAX)).to_string();
     let document = prove(prover, &["--refinement", "--seed", &seed].map(OsStr::new)).await;
@@ -38,7 +39,8 @@ pub(crate) async fn of_models(prover: &Path, seed: u64, findings: &mut Findings)
     findings.refinement.insert(row).verdict
 }
 
-/// Checks the recordings of the cluster that has run in a directory, and adds their row to the findings.
+/// Checks refinement on the flight recordings of the cluster run in the directory `run`, and adds a
+/// row to the findings.
 pub(crate) async fn of_cluster(prover: &Path, run: &Path, findings: &mut Findings) {
     let document = prove(prover, &["--recordings".as_ref(), run.join("flights").as_os_str()]).await;
     let row = record(

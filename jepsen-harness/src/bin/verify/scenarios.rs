@@ -1,5 +1,5 @@
-//! The further cluster runs of `verify`. Each has a cluster and a directory of its own, and one row in the
-//! summary.
+//! The additional cluster runs of `verify`. Each has its own cluster and directory, and one row in
+//! the summary.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use jepsen_harness::verdict::{Row, Verdict, grouped, overall};
 
 use crate::{Arguments, Findings, SECONDS_PER_FAULT, faults};
 
-/// The name, the scenario and the faults of each. They add to the scenario of the main run.
+/// Returns the name, scenario and faults of each additional run. Each scenario extends that of the
+/// main run.
 fn all(main: &Scenario) -> Vec<(&'static str, Scenario, &'static str)> {
     let mut large_tables = main.clone();
     large_tables.large_tables = true;
@@ -22,7 +23,7 @@ fn all(main: &Scenario) -> Vec<(&'static str, Scenario, &'static str)> {
     ]
 }
 
-/// Runs the workloads of the main plan in each scenario, for half of its time.
+/// Runs the main plan's workloads in each additional scenario, for half as long as the main run.
 pub(crate) async fn run_all(
     arguments: &Arguments,
     (main, main_scenario): (&Plan, &Scenario),
@@ -63,7 +64,7 @@ pub(crate) async fn run_all(
     dynamo_mode(main, main_scenario.encrypted, log, findings).await;
 }
 
-/// Every workload of Dynamo mode, through a network partition and an outage.
+/// Runs every workload of Dynamo mode through a network partition and an outage.
 async fn dynamo_mode(main: &Plan, encrypted: bool, log: &dyn Fn(&str), findings: &mut Findings) {
     const NAME: &str = "dynamo-mode";
     let mut plan = kv::Plan::new(main.server.clone(), main.directory.join(NAME), main.seed);

@@ -15,7 +15,7 @@ pub(crate) const SIMULATOR: Program = Program { package: "ringleader-sim", name:
 
 const SEEDS: u64 = 20;
 
-/// What `simulate server --json` says.
+/// The output of `simulate server --json`.
 #[derive(Deserialize)]
 struct Document {
     verdict: String,
@@ -32,7 +32,8 @@ struct Violation {
     replay: String,
 }
 
-/// Runs some seeds from `first` on, adds their row to the findings as the first, and returns their verdict.
+/// Simulates `SEEDS` seeds starting at `first`. Inserts the result as the first row of the
+/// findings, and returns its verdict.
 pub(crate) async fn run(
     simulator: &Path,
     first: u64,

@@ -11,10 +11,11 @@ use std::collections::BTreeMap;
 
 const MODELS: &str = "Models, explored exhaustively within the quick bounds";
 
-/// In a model's bounds, this precedes what its network does not do.
+/// The prefix that introduces a network restriction in a model's bounds.
 const RESTRICTED: &str = "restricted network: ";
 
-/// Returns the report on the models alone, with their counterexamples, for the time in which the server still builds.
+/// Returns a report on the models alone, with their counterexamples, to show while the server is
+/// still being built.
 pub(crate) fn of_models(findings: &Findings) -> String {
     let mut text = format!("{}{MODELS}\n{}", diagrams(findings), table(&model_rows(findings)));
     text += &restricted_networks(&findings.models);
@@ -39,7 +40,7 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
     cluster.extend(findings.scenarios.iter().cloned());
     let hint = if arguments.verbose { "" } else { " (--verbose lists each with its bounds)" };
     let (seconds, seed) = (arguments.seconds(), arguments.seed);
-    // One table, so that the columns of both sections line up.
+    // Format both sections as one table, so that their columns line up.
     let lines = table(&[&models[..], &cluster].concat());
     let mut lines = lines.split_inclusive('\n');
     let mut text = format!("{MODELS}{hint}\n");
@@ -90,7 +91,8 @@ fn restricted_networks(models: &[Exploration]) -> String {
     names.into_iter().map(line).collect()
 }
 
-/// One row per protocol, and one for the served models of any other.
+/// Returns one row for each protocol in `ROWS`, and one for the served models of all other
+/// protocols.
 fn protocols(models: &[Exploration]) -> Vec<Row> {
     let row = |part: &str| {
         let of_protocol = models.iter().filter(|it| it.row() == Some(part)).map(|it| &it.checked);
@@ -116,7 +118,8 @@ fn stateright(rows: &[Row]) -> Row {
     Row::new("stateright", overall(rows), detail)
 }
 
-/// One row per workload, one for the faults, one for the joined flight recordings, and one for everything else about the nodes.
+/// Returns the cluster's summary rows: one per workload, one for the faults, one each for the
+/// token, trace and encryption checks if they ran, and one for all other checks of the nodes.
 fn cluster(outcome: &Outcome) -> Vec<Row> {
     let mut rest = outcome.rows.clone();
     let mut take = |prefix: &str| -> Vec<Row> {

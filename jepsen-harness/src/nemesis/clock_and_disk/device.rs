@@ -1,8 +1,10 @@
-//! Puts a data directory on ext4 in a loop device, so that its power can be cut. It needs root.
+//! Puts a data directory on an ext4 file system in a loop device, so that a power cut can be
+//! simulated. Requires root.
 //!
-//! A node simulates power loss only for the files that it opens itself, and the LSM tree's library opens its
-//! own. A cut here is ext4's shutdown without a journal flush, as in xfstests: whatever has not reached the
-//! device is lost. It neither tears nor reorders sectors.
+//! A node can simulate power loss only for the files that it opens itself, and the LSM tree's
+//! library opens its own. This module instead shuts ext4 down without a journal flush, as xfstests
+//! does, so everything that has not reached the device is lost. It neither tears nor reorders
+//! sectors.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,14 +12,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Set to 1, this variable makes `power-loss` use devices.
+/// The environment variable that makes `power-loss` use loop devices when it is set to 1.
 pub(super) const VARIABLE: &str = "JEPSEN_LOOP_DEVICES";
 
-/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. No program that is usually installed sends it.
+/// A Python script that sends `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. No commonly
+/// installed program sends this ioctl.
 const SHUT_DOWN: &str = "import fcntl, os, struct, sys\n\
                          fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
 
-/// The image is sparse.
+/// The size of the device's image file, which is sparse.
 const IMAGE_BYTES: u64 = 16 << 30;
 
 /// A file that is written just before the cut and never synced.
@@ -59,7 +62,8 @@ impl Device {
     }
 
     fn mount(&mut self) -> Result<()> {
-        // Without `auto_da_alloc`, ext4 does not make up for a missing sync before a rename.
+        // Disable `auto_da_alloc`, so that ext4 does not compensate for a missing sync before a
+        // rename.
         let options = ["-o", "loop,noauto_da_alloc,noinit_itable"];
         run(Command::new("mount").args(options).args([&self.image, &self.data]))?;
         self.is_mounted = true;
@@ -72,8 +76,9 @@ impl Device {
         Ok(())
     }
 
-    /// Cuts the power under a node that was just killed, and puts what survives into its directory. Returns
-    /// whether a file that was never synced is lost, without which the cut shows nothing.
+    /// Simulates a power cut for a node that was just killed, and copies the surviving files into
+    /// its directory. Returns whether a file that was never synced was lost. If it was not, the cut
+    /// proves nothing.
     pub(super) fn cut(mut self) -> Result<bool> {
         let (unsynced, survived) = (self.data.join(UNSYNCED), self.data.with_extension("survived"));
         fs::write(&unsynced, UNSYNCED)?;
@@ -93,7 +98,7 @@ impl Device {
 }
 
 impl Drop for Device {
-    /// The run has failed already if the device is still mounted, so further errors add nothing.
+    /// Ignores cleanup errors. If the device is still mounted here, the run has already failed.
     fn drop(&mut self) {
         if self.is_mounted {
             let _ = run(Command::new("umount").arg("--lazy").arg(&self.data));
