@@ -13,35 +13,38 @@ use crate::nemesis::catalog::STALLS;
 /// One fault of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// When it is injected, counted from the start of the load.
+    /// When the fault is injected, counted from the start of the load.
     pub at: Duration,
     /// The fault to inject.
     pub fault: Fault,
-    /// How long it holds.
+    /// How long the fault lasts.
     pub hold: Duration,
-    /// Whom it hits, for nemeses that do not choose by role.
+    /// The randomly chosen victim, for nemeses that do not choose by role.
     pub node: usize,
 }
 
-/// The length of a slot. Long enough for an undisturbed start, a fault that outlives several
-/// election timeouts (300 ms) and a visible recovery; short enough for five in 20 s of load.
+/// The length of a slot. It is long enough for an undisturbed start, a fault that lasts several
+/// election timeouts (300 ms) and a visible recovery. It is short enough for five slots to fit in
+/// 20 s of load.
 const SLOT_MS: u64 = 3_500;
-/// A fault begins this long after its slot does, at the earliest.
+/// The minimum time from the start of a slot to its fault.
 const CALM_MS: u64 = 700;
-/// A fault holds this long, and up to `HOLD_SPREAD_MS` longer.
+/// The minimum duration of a fault. A random time of up to `HOLD_SPREAD_MS` is added.
 const HOLD_MS: u64 = 1_000;
 const HOLD_SPREAD_MS: u64 = 600;
-/// A fault begins up to this much later than it could.
+/// The maximum random delay added to the start of a fault.
 const START_SPREAD_MS: u64 = 300;
 const _: () = assert!(CALM_MS + START_SPREAD_MS + HOLD_MS + HOLD_SPREAD_MS < SLOT_MS);
 
-/// For how many whole seconds the load must last so that this many faults have their turn.
+/// Returns the minimum duration of the load, in whole seconds, that gives each of `faults` faults a
+/// slot.
 #[must_use]
 pub fn seconds_min(faults: usize) -> u64 {
     (faults as u64).saturating_mul(SLOT_MS).div_ceil(1_000)
 }
 
-/// The plan for `load` of load: one fault per slot, and none if there are none to choose from.
+/// Plans the faults for a load of duration `load`, with one fault per slot. The plan is empty if
+/// `faults` is.
 #[must_use]
 pub fn plan(
     faults: &[Fault],
@@ -59,7 +62,8 @@ pub fn plan(
             random.shuffle(&mut turn);
         }
         let Some(fault) = turn.pop() else { break };
-        // A system needs seconds to tell a stall from a slow moment, so a stall takes the next slot too.
+        // A system needs several seconds to distinguish a stall from a brief slowdown, so a stall
+        // also takes the next slot.
         let is_stall = fault.parts().iter().any(|it| STALLS.contains(it));
         let longer_ms = if is_stall && slots.next().is_some() { SLOT_MS } else { 0 };
         let at_ms = slot * SLOT_MS + CALM_MS + random.below(START_SPREAD_MS);
@@ -86,7 +90,7 @@ mod tests {
         faults("all").unwrap()
     }
 
-    /// The injected faults, sorted by name.
+    /// Returns the names of the planned faults, sorted.
     fn injected(planned: &[PlannedFault]) -> Vec<String> {
         let mut names: Vec<String> = planned.iter().map(|one| one.fault.to_string()).collect();
         names.sort_unstable();

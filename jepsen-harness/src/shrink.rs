@@ -1,11 +1,11 @@
 //! Shrinks a failing run to fewer workloads, fewer faults and a shorter duration.
 //!
-//! A seed does not fix the timing, so a smaller run may pass by luck. Each candidate therefore gets
-//! several attempts, and one failure is enough to accept it.
+//! A seed does not determine the timing, so a smaller run may pass by luck. Each candidate
+//! therefore gets several attempts, and one failure is enough to accept it.
 
 use crate::schedule::seconds_min;
 
-/// What the search varies.
+/// The settings of a run that the search varies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Candidate {
@@ -18,20 +18,21 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// A run with these settings.
+    /// Creates a candidate with these settings.
     #[must_use]
     pub fn new(workloads: Vec<String>, faults: Vec<String>, seconds: u64) -> Self {
         Self { workloads, faults, seconds }
     }
 
-    /// The same with other faults, each of which has about as many turns as before.
+    /// Returns this candidate with different faults, and scales the duration so that each fault is
+    /// injected about as often as before.
     fn with_faults(&self, faults: Vec<String>) -> Self {
         let share = self.seconds * faults.len().max(1) as u64;
         let seconds = share.div_ceil(self.faults.len() as u64).max(seconds_min(faults.len()));
         Self { workloads: self.workloads.clone(), faults, seconds }
     }
 
-    /// The runs that are one step smaller, those that would gain most first.
+    /// Returns the candidates that are one step smaller, with the largest reductions first.
     fn smaller(&self) -> Vec<Self> {
         let mut smaller = Vec::new();
         for workloads in subsets(&self.workloads) {
@@ -56,7 +57,8 @@ impl Candidate {
     }
 }
 
-/// Both halves of a list, and then the list without each of its items. None is empty.
+/// Returns both halves of a list, and then the list with each single item removed. No subset is
+/// empty.
 fn subsets(items: &[String]) -> Vec<Vec<String>> {
     if items.len() < 2 {
         return Vec::new();
@@ -74,16 +76,17 @@ pub struct Shrunk {
     pub smallest: Candidate,
     /// How many runs the search made.
     pub runs: u64,
-    /// Whether every smaller candidate was tried, and not only as many as the limit allowed.
+    /// Whether every smaller candidate was tried before the limit on runs was reached.
     pub is_complete: bool,
 }
 
-/// Looks for a smaller run that still `fails`, with `attempts` runs for each candidate and `runs_max` in all.
-/// The second argument of `fails` counts the attempts at one candidate from 0.
+/// Looks for a smaller run that still `fails`. Makes up to `attempts` runs for each candidate, and
+/// up to `runs_max` in total. The second argument of `fails` is the attempt number for the
+/// candidate, counted from 0.
 ///
 /// # Errors
 ///
-/// The first error of `fails`.
+/// Returns the first error from `fails`.
 pub async fn shrink<E>(
     original: Candidate,
     attempts: u64,
@@ -94,7 +97,7 @@ pub async fn shrink<E>(
     let mut passed: Vec<Candidate> = Vec::new();
     'search: loop {
         for candidate in shrunk.smallest.smaller() {
-            // The same run for a shorter time would pass too.
+            // Skip a candidate if the same run has already passed with an equal or longer duration.
             let covers = |it: &Candidate| {
                 (&it.workloads, &it.faults) == (&candidate.workloads, &candidate.faults)
                     && it.seconds >= candidate.seconds

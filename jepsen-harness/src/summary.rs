@@ -12,35 +12,37 @@ use crate::run::Outcome;
 use crate::verdict::grouped;
 use crate::workload::Counts;
 
-/// How soon after the death of a leader a write is to be acknowledged.
+/// The target time from the death of a leader to the next acknowledged write.
 const NEXT_WRITE_MS_AIM: u64 = 1_000;
 
-/// The sum of several runs.
+/// The totals of several runs.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Summary {
-    /// How many runs.
+    /// The number of runs.
     pub runs: u64,
-    /// How their operations ended.
+    /// The number of operations with each outcome.
     pub operations: Counts,
-    /// Of all windows of 5 s, those in which at least 99 % of what ended was acknowledged, ...
+    /// The number of 5-second windows in which at least 99 % of the operations that ended were
+    /// acknowledged.
     pub windows_99: u64,
-    /// ... and all.
+    /// The total number of 5-second windows.
     pub windows: u64,
-    /// By kind.
+    /// The recovery times for each kind of fault.
     pub faults: BTreeMap<String, Healing>,
 }
 
-/// How one kind of fault healed, each time that it was injected.
+/// The recovery times of one kind of fault, in milliseconds, with one entry for each injection.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Healing {
-    /// From the heal until all nodes followed one leader, in milliseconds.
+    /// The time from the heal until all nodes followed one leader.
     pub leader_ms: Vec<u64>,
-    /// From the heal until a write that began after it was acknowledged.
+    /// The time from the heal until a write that began after it was acknowledged.
     pub writes_ms: Vec<u64>,
-    /// The longest time in which nothing was acknowledged, from the injection on.
+    /// The longest interval without an acknowledged operation, between the injection and the
+    /// recovery.
     pub silence_ms: Vec<u64>,
-    /// From the start of the fault until a write that began after the injection was acknowledged; `None`
-    /// if none ever was.
+    /// The time from the start of the fault until a write that began after the injection was
+    /// acknowledged, or `None` if none ever was.
     pub next_write_ms: Vec<Option<u64>>,
 }
 
@@ -64,7 +66,7 @@ impl Summary {
         }
     }
 
-    /// The summary as text for a terminal.
+    /// Formats the summary as text for a terminal.
     #[must_use]
     pub fn text(&self) -> String {
         let Counts { acknowledged, failed, unknown } = self.operations;

@@ -1,4 +1,5 @@
-//! Trace validation: the nodes write full flight recordings, and the server's program joins and checks them.
+//! Trace validation: the nodes write full flight recordings, and `ringleader validate` joins and
+//! checks them.
 
 use std::fs;
 use std::io;
@@ -13,10 +14,11 @@ use crate::verdict::{Row, Verdict, grouped};
 
 const PART: &str = "traces: the joined recordings obey the models";
 
-/// Beside the data directories and not in them, so that no disk fault reaches it.
+/// The directory for the recordings. It is outside the data directories, so that disk faults do not
+/// affect it.
 pub(crate) const DIRECTORY: &str = "flights";
 
-/// What `ringleader validate --json` says.
+/// The output of `ringleader validate --json`.
 #[derive(Deserialize)]
 struct Document {
     verdict: String,
@@ -26,7 +28,7 @@ struct Document {
     events: u64,
 }
 
-/// The line of a node's configuration that has it record.
+/// Returns the configuration line that makes a node write full flight recordings.
 pub(crate) fn setting(run: &Path) -> String {
     let directory = toml::Value::from(run.join(DIRECTORY).to_string_lossy().into_owned());
     format!("flight_dir = {directory}\n")

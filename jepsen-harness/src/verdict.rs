@@ -1,4 +1,4 @@
-//! Verdicts, the table that shows them, and the exit codes they become.
+//! Verdicts, the table that shows them, and their exit codes.
 
 use lincheck::page::escape_xml;
 use std::fmt::{self, Write as _};
@@ -11,14 +11,15 @@ use serde::Serialize;
 pub enum Verdict {
     /// The check passed.
     Holds,
-    /// Inconclusive: too few operations, a fault without effect, a search that gave up.
+    /// The check is inconclusive, for example because there were too few operations, a fault had no
+    /// effect, or the search gave up.
     Void,
-    /// A promise is broken.
+    /// The system violated a guarantee.
     Violated,
 }
 
 impl Verdict {
-    /// The exit code of a program that came to this verdict.
+    /// Returns the exit code for this verdict.
     #[must_use]
     pub fn exit_code(self) -> u8 {
         match self {
@@ -28,7 +29,7 @@ impl Verdict {
         }
     }
 
-    /// The word in tables and documents.
+    /// Returns the verdict's name in tables and JSON documents.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -45,28 +46,28 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// How the detail of a model that is meant to fail begins.
+/// The prefix of `Row::detail` for a model that fails as expected.
 pub(crate) const EXPECTED: &str = "expected counterexample";
 
 /// One line of a verdict table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// What was judged.
+    /// The name of the check.
     pub part: String,
-    /// What it came to.
+    /// The result of the check.
     pub verdict: Verdict,
-    /// The figures behind it, or what went wrong.
+    /// The figures that support the verdict, or a description of what went wrong.
     pub detail: String,
 }
 
 impl Row {
-    /// A line of a verdict table.
+    /// Creates a row of a verdict table.
     pub fn new(part: impl Into<String>, verdict: Verdict, detail: impl Into<String>) -> Self {
         Self { part: part.into(), verdict, detail: detail.into() }
     }
 
-    /// The verdict as people see it. A model that is meant to fail, and does, passes the run, but its
-    /// property does not hold: it is labelled "expected".
+    /// Returns the verdict as it is shown to people. A model that fails as expected passes the run,
+    /// but its property does not hold, so it is labeled "expected" rather than "holds".
     #[must_use]
     pub fn label(&self) -> &'static str {
         let is_expected = self.verdict == Verdict::Holds && self.detail.starts_with(EXPECTED);
@@ -74,13 +75,13 @@ impl Row {
     }
 }
 
-/// The verdict of several parts together: the worst of them. Nothing judged is void.
+/// Returns the worst verdict among the rows, or `Void` if there are none.
 #[must_use]
 pub fn overall(rows: &[Row]) -> Verdict {
     rows.iter().map(|row| row.verdict).max().unwrap_or(Verdict::Void)
 }
 
-/// The table as text.
+/// Formats the rows as a text table.
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
     let width = rows.iter().map(|row| row.part.chars().count()).max().unwrap_or(0);
@@ -93,7 +94,8 @@ pub fn table(rows: &[Row]) -> String {
     text
 }
 
-/// The rows as a JUnit document. A void row is an error, because a skipped test would count as a pass.
+/// Formats the rows as a JUnit document. A void row becomes an error, because a skipped test would
+/// count as a pass.
 #[must_use]
 pub fn junit(suite: &str, rows: &[Row]) -> String {
     let count = |verdict| rows.iter().filter(|row| row.verdict == verdict).count();
@@ -123,7 +125,7 @@ pub fn junit(suite: &str, rows: &[Row]) -> String {
     text
 }
 
-/// A number with a comma between thousands.
+/// Formats a number with commas as thousands separators.
 #[must_use]
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();

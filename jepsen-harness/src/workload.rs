@@ -36,24 +36,27 @@ pub use kind::{Kind, Question};
 use script::Script;
 pub use script::Size;
 
-/// How long the final reads may take in all; the cluster is whole when they begin.
+/// The time limit for all final reads together. The cluster is fully healed when they begin.
 const FINAL_READS_MAX: Duration = Duration::from_secs(20);
-/// Clients that share the final reads.
+/// The number of clients that share the final reads.
 const FINAL_READERS: usize = 6;
-/// Eventual reads may be older than writes that were answered: a follower learns what is committed
-/// with the next heartbeat (50 ms), so the last reads wait for several between two looks.
+/// The pause before each round of final eventually consistent reads. Such a read may miss an
+/// acknowledged write until the follower learns of the commit from the next heartbeat (50 ms), so
+/// the pause spans several heartbeats.
 const QUIET: Duration = Duration::from_millis(500);
-/// How long all replicas, and a global index, may take to follow once all is quiet.
+/// The maximum time for all replicas and a global index to catch up once the load has stopped.
 const FOLLOW_MAX: Duration = Duration::from_secs(10);
-/// A client whose request was refused or is unknown pauses this long, and up to twice as long:
-/// long enough not to spin on a dead node, short enough to meet it as soon as it is back.
+/// The minimum pause after a request that was refused or has an unknown outcome. The actual pause
+/// is random, up to twice this. That is long enough not to spin on a dead node, and short enough to
+/// reach the node as soon as it is back.
 const PAUSE_MS: u64 = 20;
-/// One in this many clients of a node only reads. It is the second, so that a lone client writes.
+/// One in this many of a node's clients only reads. The reader is the second client of each such
+/// group, so that a node's only client also writes.
 const READER_EACH: usize = 4;
-/// At most so many different surprises are kept.
+/// The maximum number of distinct unexpected responses that are kept.
 const SURPRISES_MAX: usize = 5;
 
-/// Whose API is spoken.
+/// The API that the clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The DynamoDB API.
@@ -63,7 +66,7 @@ pub enum Target {
 }
 
 impl Target {
-    /// Whether a workload can be asked of it.
+    /// Returns whether this API supports a workload.
     #[must_use]
     pub fn supports(self, kind: Kind) -> bool {
         match self {
@@ -72,11 +75,11 @@ impl Target {
         }
     }
 
-    /// Makes what a workload needs before it starts.
+    /// Creates the table and the initial data that a workload needs.
     ///
     /// # Errors
     ///
-    /// If that is not there within ten seconds.
+    /// If they cannot be created within ten seconds.
     pub async fn prepare(self, kind: Kind, api: SocketAddr, prefix: &str) -> Result<()> {
         match self {
             Self::Dynamo => dynamo::prepare(kind, api, prefix).await,
@@ -92,40 +95,41 @@ impl Target {
     }
 }
 
-/// How the clients behave.
+/// The number of clients, their rate and their timeout.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// How many there are.
+    /// The number of clients.
     pub clients: usize,
-    /// How many operations they start per second, all together and at most.
+    /// The maximum number of operations per second that all clients start together.
     pub rate: u64,
-    /// How long one waits for an answer.
+    /// How long a client waits for a response.
     pub timeout: Duration,
 }
 
-/// What the clients do, to whom, and how large.
+/// The workload to run, with its target API and its size.
 #[derive(Clone, Debug)]
 pub struct Job {
     /// The workload.
     pub kind: Kind,
-    /// Whose API is spoken.
+    /// The API that the clients use.
     pub target: Target,
-    /// How many objects it uses.
+    /// How many objects the workload uses.
     pub size: Size,
-    /// The number of its first process.
+    /// The workload's first process id.
     pub process_first: u64,
-    /// Before every name on the server: what an earlier run left there is not ours.
+    /// The prefix of every name on the server, which keeps this run apart from the data of earlier
+    /// runs.
     pub prefix: String,
 }
 
-/// How many operations ended in which way.
+/// The number of operations with each outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// Answered, failed conditions included.
+    /// The operations that got a response, including those whose condition failed.
     pub acknowledged: u64,
-    /// Certainly without effect.
+    /// The operations that certainly had no effect.
     pub failed: u64,
-    /// Unknown.
+    /// The operations with an unknown outcome.
     pub unknown: u64,
 }
 
@@ -141,7 +145,7 @@ impl std::ops::Add for Counts {
     }
 }
 
-/// The clients and what they share.
+/// A running workload: its clients and their shared state.
 pub struct Workload {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
@@ -206,19 +210,19 @@ impl Workload {
         Self { shared, stop, clients, audit }
     }
 
-    /// How many operations ended in which way so far.
+    /// Returns the number of operations with each outcome so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
         self.shared.counts()
     }
 
-    /// Whether any write was acknowledged: reads of nothing prove nothing.
+    /// Returns whether any write was acknowledged. Without a write, the reads prove nothing.
     #[must_use]
     pub fn wrote(&self) -> bool {
         self.shared.wrote.load(Ordering::Relaxed)
     }
 
-    /// Lets every client finish what it has begun.
+    /// Stops the clients, and waits for each to finish its current operation.
     ///
     /// # Errors
     ///
@@ -231,17 +235,17 @@ impl Workload {
         Ok(())
     }
 
-    /// What the clients do.
+    /// Returns the kind of workload.
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.shared.kind
     }
 
-    /// Reads everything that was ever used once more and returns how many objects that are.
+    /// Reads every object that was ever used one last time, and returns the number of objects.
     ///
     /// # Errors
     ///
-    /// If some cannot be read although the cluster is whole, or an index does not follow.
+    /// If an object cannot be read although the cluster is healed, or an index does not catch up.
     pub async fn read_all(&mut self, apis: &[SocketAddr]) -> Result<usize> {
         let kind = self.shared.kind;
         let last = self.shared.script().last();
@@ -258,8 +262,9 @@ impl Workload {
             {
                 bail!("{differs}, {} s after the heal", FOLLOW_MAX.as_secs());
             }
-            // The comparison accepts a value that the table took after the final read. Record the table again, so that
-            // the checker decides whether a write with an unknown outcome explains the value.
+            // The comparison accepts a value that was written to the table after the final read.
+            // Read the table again into the history, so that the checker decides whether a write
+            // with an unknown outcome explains that value.
             self.read_these(last, apis).await?;
         }
         Ok(count)
@@ -271,7 +276,8 @@ impl Workload {
         Ok(audit.finish(apis).await?.into())
     }
 
-    /// Eventual reads may be old for a while. Each is asked of several nodes, until all say the same.
+    /// Repeats eventually consistent reads on several nodes until they all return the same values,
+    /// because such reads may be stale for a while.
     async fn read_until_all_agree(
         &mut self,
         last: &[Operation],
@@ -290,7 +296,7 @@ impl Workload {
         }
     }
 
-    /// Performs these reads and says what they saw.
+    /// Performs these reads, and returns the values that they saw.
     async fn read_these(&mut self, last: Vec<Operation>, apis: &[SocketAddr]) -> Result<LastReads> {
         let count = last.len();
         let left = Arc::new(Mutex::new(last));
@@ -312,13 +318,14 @@ impl Workload {
         Ok(read)
     }
 
-    /// Answers that no order of operations explains, found without a checker.
+    /// Returns the violations that the script detected by itself, without the history checker.
     #[must_use]
     pub fn complaints(&self) -> Vec<String> {
         self.shared.script().complaints()
     }
 
-    /// Answers that no correct node gives, for example that the table does not exist.
+    /// Returns the responses that no correct node would give, such as a claim that the table does
+    /// not exist.
     #[must_use]
     pub fn surprises(&self) -> Vec<String> {
         self.shared.surprises.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -350,10 +357,10 @@ impl Shared {
     }
 }
 
-/// Keys, and what was read of them when all was over.
+/// The keys and values that the final reads returned.
 type LastReads = Vec<(String, Option<i64>)>;
 
-/// With everything quiet all nodes say the same.
+/// Checks that all final reads of each key returned the same value.
 fn agree(read: &LastReads) -> Result<()> {
     let mut said: BTreeMap<&str, Option<i64>> = BTreeMap::new();
     for (key, value) in read {
@@ -368,7 +375,7 @@ fn agree(read: &LastReads) -> Result<()> {
     Ok(())
 }
 
-/// What a client asks for.
+/// The kinds of operations that a client performs.
 #[derive(Clone, Copy)]
 enum Role {
     Reader,
@@ -395,8 +402,8 @@ impl Connection {
         let clients = u64::try_from(self.shared.load.clients).unwrap_or(u64::MAX);
         let interval_us = 1_000_000 * clients / self.shared.load.rate.max(1);
         while !*stop.borrow() {
-            // Uniform between 0 and twice the interval: the rate is right on average, and clients
-            // do not march in step.
+            // Wait a uniformly random time of up to twice the interval. The average rate is then
+            // correct, and the clients do not run in lockstep.
             let next = Instant::now() + Duration::from_micros(random.below(2 * interval_us + 1));
             let operation = match role {
                 Role::Reader => self.shared.script().read(),
@@ -407,14 +414,15 @@ impl Connection {
                 let pause_ms = PAUSE_MS + random.below(PAUSE_MS);
                 tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             }
-            // A timer that has already fired still costs a millisecond.
+            // Skip the sleep if the time has passed, because even an expired timer costs a
+            // millisecond.
             if next > Instant::now() {
                 tokio::time::sleep_until(next).await;
             }
         }
     }
 
-    /// Takes reads and performs them until none is left; keeps what they saw.
+    /// Takes reads from `left` and performs them until none remain. Appends the results to `read`.
     async fn read_each(
         mut self,
         left: Arc<Mutex<Vec<Operation>>>,
@@ -431,7 +439,7 @@ impl Connection {
                     break;
                 }
                 if Instant::now() >= deadline {
-                    // Counted as not read.
+                    // Put the read back, so that it counts as unanswered.
                     left.lock().unwrap_or_else(PoisonError::into_inner).push(operation);
                     return;
                 }
@@ -440,10 +448,12 @@ impl Connection {
         }
     }
 
-    /// Asks once, records both ends, and says how it ended.
+    /// Performs one operation without retries, records its invocation and completion, and returns
+    /// the completion.
     async fn perform(&mut self, operation: &Operation) -> Completion {
         let shared = Arc::clone(&self.shared);
-        // What an eventual read saw binds the next one on the same connection only.
+        // Eventually consistent reads are monotonic only within one connection, so each new
+        // connection is a new process in the history.
         let bound = shared.kind == Kind::Sessions && self.client.is_connected();
         if shared.kind == Kind::Sessions && !bound {
             self.process = shared.fresh_process();
@@ -461,14 +471,16 @@ impl Connection {
                 completion
             }
             Target::Etcd(reads) => {
-                // All workloads share its keys.
+                // All workloads share etcd's single key space, so prefix each key with the
+                // workload.
                 let prefix = format!("{}{}-", shared.prefix, shared.kind);
                 etcd::ask(&mut self.client, reads, &prefix, operation).await
             }
         };
         let replaced = bound && self.client.connections() != connections;
         let completion = match completion {
-            // Its connection broke silently, so the answer may come from a restarted node.
+            // The client reconnected silently, so the response may come from a restarted node.
+            // Discard the read.
             Completion::Done(_) if replaced && !operation.writes() => {
                 Completion::NoEffect(crate::report::availability::DISCARDED_READ.into())
             }

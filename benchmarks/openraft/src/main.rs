@@ -1,8 +1,9 @@
-//! Measures three members of Ringleader's library, and three of openraft.
+//! Benchmarks a three-member cluster of Ringleader's library against one of openraft.
 //!
-//! Both clusters run the same state machine in this process, talk over loopback TCP, and sync the same write-ahead log
-//! before they acknowledge. The arguments are the least seconds of one run, the number of rounds, and optionally the names of
-//! the workloads to run and the numbers of clients. The name `overload` runs that measurement instead.
+//! Both clusters run the same state machine in this process, communicate over loopback TCP, and
+//! sync the same write-ahead log before they acknowledge a write. The arguments are the minimum
+//! duration of one run in seconds, the number of rounds, and optionally the names of the workloads
+//! and the numbers of clients. The name `overload` runs the overload measurement instead.
 
 mod overload;
 mod peer;
@@ -50,9 +51,12 @@ struct Run {
 }
 
 impl Run {
-    /// Ringleader's snapshot interval, unless it is the default, and as many of openraft's entries. The default of 32 MiB holds
-    /// 300,000 commands, for which one client would need minutes. One client's commands take a block of the log each, and
-    /// Ringleader also takes a snapshot when its log has grown by four intervals.
+    /// Returns the snapshot interval for Ringleader in bytes (`None` for its default), and the
+    /// equivalent number of entries for openraft.
+    ///
+    /// The default of 32 MiB holds 300,000 commands, which would take a single client minutes, so
+    /// that case uses a smaller interval. With a single client, each command takes a whole block of
+    /// the log, and Ringleader also takes a snapshot whenever its log has grown by four intervals.
     fn snapshot_interval(self) -> (Option<usize>, u64) {
         if self.clients == 1 { (Some(2 << 20), 2048) } else { (None, 300_000) }
     }
@@ -62,16 +66,16 @@ impl Run {
 trait Cluster: Sized + 'static {
     const NAME: &str;
 
-    /// Returns once member 0 leads.
+    /// Starts the cluster, and returns once member 0 is the leader.
     async fn start(directory: &Path, addresses: &[String], run: Run) -> Result<Self, BoxError>;
 
-    /// Has the leader apply a command.
+    /// Submits a command to the leader, and waits until it is applied.
     async fn write(&self, command: Vec<u8>) -> Result<(), BoxError>;
 
-    /// Gives a follower a command for the leader.
+    /// Submits a command to a follower, which forwards it to the leader.
     async fn forward(&self, command: Vec<u8>) -> Result<(), BoxError>;
 
-    /// A linearizable read at the leader.
+    /// Performs a linearizable read at the leader.
     async fn read(&self, key: Vec<u8>) -> Result<Vec<u8>, BoxError>;
 
     fn term(&self) -> u64;
@@ -82,7 +86,7 @@ trait Cluster: Sized + 'static {
 struct Ringleader(Vec<Member>);
 
 impl Ringleader {
-    /// Returns once member 0 leads.
+    /// Starts each member with `start`, and returns once member 0 is the leader.
     async fn of(
         directory: &Path,
         addresses: &[String],
@@ -148,17 +152,18 @@ fn command(key: u64) -> Vec<u8> {
     [&key.to_be_bytes()[..], &[7; VALUE_BYTES]].concat()
 }
 
-/// The CPU time of this process, which holds all members and clients.
+/// Returns the CPU time of this process, which contains all members and clients.
 fn cpu_time() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().expect("it is not negative")
 }
 
-/// Calls a second, the median and the 99th percentile of their latency in milliseconds, the microseconds of CPU time for each
-/// call, and the snapshots of each member.
+/// The results of a run: calls per second, median latency in milliseconds, 99th percentile latency
+/// in milliseconds, CPU time per call in microseconds, and snapshots per member.
 type Figures = [f64; 5];
 
-/// Runs a new cluster with clients that each wait for one call before they make the next. A run of writes lasts until the members
-/// have taken three snapshots. A failed call or an election is an error.
+/// Measures a new cluster, with clients that each wait for one call to finish before making the
+/// next. A write workload continues until the members have taken three snapshots. A failed call or
+/// an election is an error.
 #[expect(clippy::cast_precision_loss, reason = "the counts are small")]
 async fn measure<C: Cluster>(run: Run, duration: Duration) -> Result<Figures, BoxError> {
     let directory = tempfile::tempdir()?;

@@ -1,7 +1,9 @@
-//! Offers Ringleader's cluster ten times its capacity, and measures how much of that capacity it still completes.
+//! Offers Ringleader's cluster ten times the load that it can handle, and measures what share of
+//! its capacity it still achieves.
 //!
-//! Each command takes some time to apply, so that one thread can offer so much without taking the members' CPU. The offer
-//! is spread over all three members, and does not wait for answers.
+//! Each command takes a fixed time to apply, so that one thread can generate the overload without
+//! taking CPU from the members. The load is spread over all three members, and does not wait for
+//! responses.
 
 use crate::state::Map;
 use crate::{Cluster, KEYS, Ringleader, command, free_addresses};
@@ -12,12 +14,12 @@ use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
-/// The time that a command takes. With the first, a member's whole queue is answered within its timeout, and with the second
-/// it is not.
+/// The times that applying a command takes in the two measurements. With the first, a member can
+/// work through its whole queue within the timeout. With the second, it cannot.
 const COSTS: [Duration; 2] = [Duration::from_micros(50), Duration::from_millis(10)];
 const CAPACITY_RUN: Duration = Duration::from_secs(10);
 
-/// The map, which sleeps in each command.
+/// A map that sleeps while it applies each command.
 struct Slow(Map, Duration);
 
 impl StateMachine for Slow {
@@ -39,19 +41,21 @@ impl StateMachine for Slow {
     }
 }
 
-/// How the calls of a run have ended.
+/// The outcomes of the calls in a run.
 #[derive(Default)]
 struct Tally {
-    /// The commands that were answered before the end of the offer, and after it.
+    /// The number of commands that were answered while the load was being offered. `answered_later`
+    /// counts those answered afterward.
     answered: u32,
     answered_later: u32,
     unavailable: u32,
-    /// The calls that have ended with any other error.
+    /// The number of calls that failed with any other error.
     failed: u32,
     longest: Duration,
 }
 
-/// The commands a second that 256 clients get, if each waits for one before it sends the next.
+/// Measures the commands per second that 256 clients achieve when each waits for one command before
+/// sending the next.
 async fn capacity(leader: &Member) -> Result<f64, BoxError> {
     let (began, mut clients) = (Instant::now(), JoinSet::new());
     for key in 0..256 {
@@ -69,7 +73,7 @@ async fn capacity(leader: &Member) -> Result<f64, BoxError> {
     Ok(f64::from(count) / began.elapsed().as_secs_f64())
 }
 
-/// Offers `rate` commands a second, and waits until every call has ended.
+/// Offers `rate` commands per second, and waits until every call has ended.
 async fn offer(members: &[Member], rate: f64, duration: Duration) -> Tally {
     let (tally, began) = (Rc::new(RefCell::new(Tally::default())), Instant::now());
     let (mut calls, mut offered) = (JoinSet::new(), 0_u32);
@@ -98,7 +102,7 @@ async fn offer(members: &[Member], rate: f64, duration: Duration) -> Tally {
     tally.take()
 }
 
-/// The greatest resident size that this process has had, on Linux.
+/// Returns this process's peak resident memory as text. Works only on Linux.
 fn peak_memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));

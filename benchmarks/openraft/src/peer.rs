@@ -1,4 +1,5 @@
-//! The cluster of openraft, which leaves the log, the network and the storage of snapshots to its user.
+//! The openraft cluster. openraft leaves the log, the network and snapshot storage to its user, so
+//! the submodules implement them.
 
 mod log;
 mod machine;
@@ -17,7 +18,8 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// The log is kept long enough that no member needs a snapshot.
+/// The number of log entries to keep, which is enough that no member ever needs to be sent a
+/// snapshot.
 const KEPT_ENTRIES: u64 = 300_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,14 +35,15 @@ openraft::declare_raft_types!(pub(crate) Types: D = Command, R = Vec<u8>);
 
 type Raft = openraft::Raft<Types, machine::Machine>;
 
-/// A running member. Its clients read its map directly, and pass it the commands for the leader.
+/// A running member. Its clients read its map directly, and use `forwarded` to send commands to the
+/// leader through it.
 struct Member {
     raft: Raft,
     map: Arc<RwLock<Map>>,
     forwarded: mpsc::UnboundedSender<network::Forwarded>,
 }
 
-/// The members. Dropping a sender ends the thread of its member.
+/// The members of the cluster. Dropping a member's sender ends its thread.
 pub(crate) struct Openraft(Vec<(Member, oneshot::Sender<()>)>);
 
 /// Runs a member on this thread, as Ringleader does. The first of `addresses` is the leader's.
@@ -51,7 +54,7 @@ async fn run_member(
     stop: oneshot::Receiver<()>,
 ) -> Result<(), BoxError> {
     let [leader, address] = addresses;
-    // Ringleader's timeouts.
+    // Use the same timeouts as Ringleader.
     let config = Config {
         heartbeat_interval: 50,
         election_timeout_min: 300,

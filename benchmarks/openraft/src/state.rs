@@ -1,7 +1,7 @@
 //! The state that both libraries replicate, in memory or in redb.
 //!
-//! It is a map. A command is a key of 8 bytes and its new value, and the answer is the length of the old value. A query is
-//! a key, and the answer is its value.
+//! The state is a map. A command consists of an 8-byte key and its new value, and returns the
+//! length of the old value. A query is a key, and returns its value.
 
 use redb::{Database, Durability, ReadableDatabase, TableDefinition};
 use ringleader_node::embed::{Batch, BoxError, DiskStateMachine, Records, StateMachine};
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The snapshots and syncs of all members so far.
+/// The total number of snapshots and syncs that all members have made so far.
 pub(crate) static SNAPSHOTS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ const APPLIED: TableDefinition<(), u64> = TableDefinition::new("applied");
 
 pub(crate) struct Store(Database);
 
-/// Applies a command, and returns its answer.
+/// A function that applies a command and returns its result.
 pub(crate) type Put<'a> = dyn FnMut(&[u8]) -> Result<Vec<u8>, BoxError> + 'a;
 
 impl Store {
@@ -106,7 +106,8 @@ impl DiskStateMachine for Store {
         Ok(transaction.commit()?)
     }
 
-    /// The receiver's `restore` ends the run.
+    /// Returns an empty snapshot. Its contents do not matter, because the receiver's `restore`
+    /// fails and ends the run.
     fn snapshot(&self) -> Result<Records, BoxError> {
         Ok(Box::new(std::iter::empty()))
     }

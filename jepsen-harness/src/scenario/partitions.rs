@@ -1,5 +1,5 @@
-//! Makes the workloads' tables split throughout a run. One client per table adds items that no workload
-//! touches, at the pace that reaches the wanted number of partitions before the load ends.
+//! Makes the workloads' tables split throughout a run. One client per table adds items that no
+//! workload touches, at a pace that reaches the target number of partitions before the load ends.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,27 +17,30 @@ use crate::generator::Random;
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::Kind;
 
-/// The size at which a partition splits, unless the scenario names another.
+/// The default size at which a partition splits.
 pub(super) const PARTITION_BYTES: u64 = 8 << 10;
 
-/// Longer than a fault is held, so that a node which comes back usually keeps its replicas.
+/// The nodes' `heal_after` setting. It is longer than a fault lasts, so that a node that comes back
+/// usually keeps its replicas.
 const HEAL_AFTER_SECONDS: u64 = 2;
 
-/// How many items fill a partition, unless they would be too large.
+/// The number of items that fill a partition, unless that would make them larger than
+/// `ITEM_BYTES_MAX`.
 const ITEMS_PER_PARTITION: u64 = 16;
 const ITEM_BYTES_MAX: u64 = 256 << 10;
 
 const REQUEST_MAX: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A table that gains no partition for this long has stopped growing. It is for a loaded machine.
+/// A table that makes no progress for this long counts as stalled. The limit is generous to allow
+/// for a loaded machine.
 const STALL_MAX: Duration = Duration::from_mins(1);
 
 pub(super) fn settings(partition_bytes: u64) -> String {
     format!("split_bytes = {partition_bytes}\nheal_after = {HEAL_AFTER_SECONDS}\n")
 }
 
-/// What all tables are to reach.
+/// The target that every table should reach.
 pub(crate) struct Goal {
     pub(crate) apis: Vec<SocketAddr>,
     pub(crate) partitions: usize,
@@ -49,9 +52,9 @@ pub(crate) struct Goal {
 /// A table that has stopped growing.
 struct Grown {
     kind: Kind,
-    /// The items with numbers below this were acknowledged.
+    /// The number of items added. Every item with a number below this was acknowledged.
     items: u64,
-    /// When it had the wanted partitions.
+    /// How long the table took to reach the target number of partitions, or `None` if it stalled.
     reached: Option<Duration>,
 }
 
@@ -63,7 +66,7 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    /// Begins to add items to the tables of these workloads.
+    /// Starts adding items to the tables of these workloads.
     pub(crate) fn start(kinds: &[Kind], goal: Goal) -> Self {
         let (goal, mut growing) = (Arc::new(goal), JoinSet::new());
         for &kind in kinds.iter().filter(|&&kind| kind != Kind::Tables) {
@@ -72,14 +75,15 @@ impl Growth {
         Self { goal, growing, grown: Vec::new() }
     }
 
-    /// Waits until every table has its partitions, or has stopped growing.
+    /// Waits until every table has reached the target number of partitions, or has stalled.
     pub(crate) async fn finish(&mut self) {
         while let Some(grown) = self.growing.join_next().await {
             self.grown.push(grown.expect("adding items does not panic"));
         }
     }
 
-    /// After the faults: the partitions are whole and cover each table, and no added item is lost.
+    /// Checks after the faults that every partition is fully replicated, that the partitions cover
+    /// each table, and that no added item is lost.
     pub(crate) async fn check(mut self) -> Row {
         const PART: &str = "partitions";
         self.finish().await;
@@ -142,14 +146,15 @@ fn key(kind: Kind, number: u64) -> Value {
     key
 }
 
-/// An item always has the same content, so a write with an unknown outcome may be repeated.
+/// Builds one item. Its content is the same every time, so a write with an unknown outcome can
+/// safely be repeated.
 fn item(kind: Kind, number: u64, goal: &Goal) -> Value {
     let mut random = Random::new(number);
     let letter = |_| char::from(b'a' + random.below(26).to_le_bytes()[0]);
     let length = (goal.partition_bytes / ITEMS_PER_PARTITION).min(ITEM_BYTES_MAX);
     let mut item = key(kind, number);
     if kind == Kind::Index {
-        // So that the global indexes grow too.
+        // Set the index keys, so that the global indexes grow too.
         item["g"] = item["k"].clone();
         item["v"] = json!({"N": format!("-{}", number + 1)});
     }
@@ -162,7 +167,8 @@ async fn grow(kind: Kind, goal: Arc<Goal>) -> Grown {
     let (started, mut progressed) = (Instant::now(), Instant::now());
     let (mut items, mut at, mut seen) = (0, 0, (0, 0));
     while progressed.elapsed() < STALL_MAX {
-        // The map is unknown while the control plane is down. Writes go on all the same.
+        // The partition map is unavailable while the control plane is down. Keep writing in that
+        // case.
         let view = View::fetch(&goal.apis[at..=at]).await;
         let sizes: Vec<u64> = view
             .iter()

@@ -1,5 +1,5 @@
-//! What the `index` workload checks beside its history: a consumer rebuilds the table from its stream
-//! during the faults, and in the end the rebuilt table and every global index must equal the table.
+//! The additional checks of the `index` workload. A consumer rebuilds the table from its stream
+//! during the faults. At the end, the rebuilt table and every global index must equal the table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,14 +18,16 @@ use crate::verdict::{Row, Verdict};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long the stream and the indexes may take to follow once all is quiet.
+/// The maximum time for the stream and the indexes to catch up once the load has stopped.
 const FOLLOW_MAX: Duration = Duration::from_mins(1);
-/// When the index [`ADDED`] is created, so that its backfill meets writes and faults.
+/// The delay before the index [`ADDED`] is created, so that its backfill runs concurrently with
+/// writes and faults.
 const ADD_AFTER: Duration = Duration::from_secs(4);
-/// Small, so that many pages end within a shard.
+/// The page size for stream reads. It is small, so that many pages end in the middle of a shard.
 const PAGE_RECORDS: usize = 50;
 
-/// Global indexes by the value of an item, so that every put moves an entry. The table is created with one.
+/// The names of two global indexes on an item's value, in which every put moves an entry. The table
+/// is created with `BY_VALUE`, and `ADDED` is created during the load.
 const BY_VALUE: &str = "by-value";
 const ADDED: &str = "added";
 
@@ -36,8 +38,9 @@ fn by_value(name: &str) -> Value {
     })
 }
 
-/// Whether a workload has these checks. Only a cluster of our own, whose names have no prefix, is known to
-/// have streams and to begin with an empty table.
+/// Returns whether a workload has these checks. They require a cluster that the harness started,
+/// which has no name prefix. Only such a cluster is known to support streams and to start with an
+/// empty table.
 pub(super) fn is_audited(kind: Kind, prefix: &str) -> bool {
     kind == Kind::Index && prefix.is_empty()
 }
@@ -62,7 +65,7 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Names one item in which a copy differs from the table.
+/// Checks that a copy equals the table. The error names one item that differs.
 fn compare(table: &Items, copy: &Items) -> Result<()> {
     let differs = table.keys().chain(copy.keys()).find(|key| table.get(*key) != copy.get(*key));
     let Some(key) = differs else { return Ok(()) };
@@ -138,7 +141,7 @@ impl Nodes {
                 "the index {name} is {}",
                 index["IndexStatus"]
             );
-            // An index holds the items that have its key.
+            // An index holds only the items that have its key attribute.
             let attribute = index["KeySchema"][0]["AttributeName"].as_str().unwrap_or_default();
             let mut expected = table.clone();
             expected.retain(|_, item| item.get(attribute).is_some());
@@ -151,14 +154,14 @@ impl Nodes {
     }
 }
 
-/// The table as the records so far describe it.
+/// The table as rebuilt from the stream records so far.
 #[derive(Default)]
 struct Replica {
     items: Items,
     /// The sequence number of each key's last record.
     sequences: BTreeMap<String, String>,
     records: u64,
-    /// The first record that does not continue the one before it.
+    /// A description of the first record that is inconsistent with the previous record for its key.
     violation: Option<String>,
 }
 
@@ -185,14 +188,14 @@ impl Replica {
 #[derive(Default)]
 struct Consumer {
     replica: Replica,
-    /// For each shard that was begun, the sequence number of the last record.
+    /// The sequence number of the last record read from each shard that has been started.
     checkpoints: BTreeMap<String, Value>,
     finished: BTreeSet<String>,
     shards: usize,
 }
 
 impl Consumer {
-    /// Reads every shard whose parent is finished, as far as it goes.
+    /// Reads all available records from every shard whose parent shard is finished.
     async fn catch_up(&mut self, nodes: &mut Nodes) -> Result<()> {
         let arn = nodes.describe().await?["LatestStreamArn"].take();
         let (mut request, mut shards) = (json!({"StreamArn": arn}), Vec::new());
@@ -248,7 +251,7 @@ impl Consumer {
     }
 }
 
-/// The consumer, which runs beside the clients.
+/// The task that consumes the stream while the clients run.
 pub(super) struct Audit(JoinHandle<Consumer>);
 
 impl Audit {
@@ -257,7 +260,7 @@ impl Audit {
         Self(tokio::spawn(async move {
             let mut consumer = Consumer::default();
             while stop.has_changed().is_ok() && !*stop.borrow() {
-                // Faults make calls fail. The next round goes on from the checkpoints.
+                // Ignore errors, which faults cause. The next round resumes from the checkpoints.
                 let _ = consumer.catch_up(&mut nodes).await;
                 if add_at.is_some_and(|at| at <= Instant::now()) && nodes.add_index().await.is_ok()
                 {
@@ -269,7 +272,8 @@ impl Audit {
         }))
     }
 
-    /// Compares, once the clients have stopped and the faults are healed.
+    /// Compares the rebuilt table and the indexes with the table. Call this after the clients have
+    /// stopped and the faults are healed.
     pub(super) async fn finish(self, apis: &[SocketAddr]) -> Result<[Row; 2]> {
         let (mut consumer, mut nodes) = (self.0.await?, Nodes::new(apis));
         let mut stream = eventually(async || consumer.compare(&mut nodes).await).await;
@@ -301,7 +305,8 @@ async fn eventually(mut check: impl AsyncFnMut() -> Result<String>) -> (Verdict,
 mod tests {
     use super::*;
 
-    /// Whether a replica accepts these changes of one item: sequence number, old value, new value.
+    /// Returns whether a replica accepts these changes to one item, each given as sequence number,
+    /// old value and new value.
     fn accepts(changes: &[(u8, Option<u8>, Option<u8>)]) -> bool {
         let mut replica = Replica::default();
         for (sequence, old, new) in changes {

@@ -1,4 +1,4 @@
-//! Operations as requests of the DynamoDB API, and their answers as completions.
+//! Translates operations into DynamoDB API requests, and the responses into completions.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,26 +18,26 @@ use crate::recorder::Completion;
 /// A dummy signature, for servers that take the account from it without verifying it.
 const AUTHORIZATION: &str = "AWS4-HMAC-SHA256 \
     Credential=jepsen/20260101/us-east-1/dynamodb/aws4_request, SignedHeaders=host, Signature=00";
-/// How long making the table may take.
+/// The time limit for creating the table.
 const CREATE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The table of a workload.
+/// Returns the name of a workload's table.
 pub(super) fn table(kind: Kind) -> String {
     format!("jepsen-{kind}")
 }
 
-/// A client of a node's DynamoDB endpoint.
+/// Creates a client for a node's DynamoDB endpoint.
 pub(super) fn client(api: SocketAddr, timeout: Duration) -> Client {
     Client::new(api, timeout).with_authorization(AUTHORIZATION)
 }
 
-/// Makes what a workload needs. An attempt whose outcome is unknown is made again: that it exists is
-/// all that matters.
+/// Creates the table and the initial data that a workload needs. A request with an unknown outcome
+/// is simply retried, because only the end result matters.
 ///
 /// # Errors
 ///
-/// If it does not exist within ten seconds.
+/// If the table is not ready within ten seconds.
 pub(super) async fn prepare(kind: Kind, api: SocketAddr, prefix: &str) -> Result<()> {
     if kind == Kind::Tables {
         return Ok(());
@@ -77,7 +77,8 @@ pub(super) async fn prepare(kind: Kind, api: SocketAddr, prefix: &str) -> Result
     Ok(())
 }
 
-/// Asks again until it is done, or refused because it was done before.
+/// Retries a request until it succeeds, or fails with the error code `done`, which means that an
+/// earlier attempt succeeded.
 async fn insist(
     client: &mut Client,
     operation: &str,
@@ -130,7 +131,8 @@ fn create(kind: Kind) -> Value {
     body
 }
 
-/// What came back, and what no correct node answers.
+/// The completion of an operation, and a description of the response if no correct node would give
+/// it.
 pub(super) struct Answered {
     pub(super) completion: Completion,
     pub(super) surprise: Option<String>,
@@ -172,11 +174,11 @@ fn is_read(f: Function) -> bool {
     matches!(f, Function::Get | Function::Read)
 }
 
-/// A completion, or an answer that no correct node gives.
+/// A completion, or an error that describes a response that no correct node would give.
 type Attempt = Result<Completion, String>;
 
-/// Every request of the load is well formed and its table exists: a node that says otherwise is
-/// wrong.
+/// The error codes that a correct node never returns here, because every request is well formed and
+/// its table exists.
 const NEVER: [&str; 4] = [
     "ValidationException",
     "SerializationException",
@@ -191,7 +193,8 @@ fn without_effect(reason: &Reason) -> Attempt {
     Ok(Completion::NoEffect(reason.to_string()))
 }
 
-/// A write without an answer may have happened.
+/// Converts the outcome of a write into a completion. A write without a response may have taken
+/// effect.
 fn write_failed<T>(outcome: Outcome<T>) -> Attempt {
     match outcome {
         Outcome::Ok(_) => Ok(Completion::done()),
@@ -208,7 +211,8 @@ fn written(outcome: Outcome<()>) -> Attempt {
     write_failed(outcome)
 }
 
-/// A read without an answer had no effect all the same.
+/// Converts the outcome of a failed read into a completion. A read has no effect, even if its
+/// outcome is unknown.
 fn read_failed<T>(outcome: Outcome<T>) -> Attempt {
     match outcome {
         Outcome::Refused(reason) => without_effect(&reason),
@@ -222,13 +226,14 @@ fn read_failed<T>(outcome: Outcome<T>) -> Attempt {
 struct Asked<'a> {
     kind: Kind,
     operation: &'a Operation,
-    /// Before every name: what an earlier run left on the same server is not ours.
+    /// The prefix of every name, which keeps this run apart from the data of earlier runs on the
+    /// same server.
     prefix: &'a str,
     table: String,
 }
 
 impl Asked<'_> {
-    /// The name of the object on the server.
+    /// Returns the object's name on the server.
     fn name(&self) -> String {
         format!("{}{}", self.prefix, self.operation.key())
     }
@@ -311,7 +316,8 @@ impl Asked<'_> {
         })
     }
 
-    /// `ADD` to a counter or a set, `DELETE` from a set.
+    /// Sends an `UpdateItem` request that applies `ADD` to a counter or a set, or `DELETE` to a
+    /// set.
     async fn update(&self, client: &mut Client) -> Attempt {
         let number = self.operation.value().unwrap_or_default().to_string();
         let (expression, operand) = match (self.kind, self.operation.f) {
@@ -336,7 +342,8 @@ impl Asked<'_> {
         }
     }
 
-    /// A table is an item whose value is the capacity that it was made with.
+    /// Performs an operation of the `tables` workload, which treats a table as an item whose value
+    /// is the read capacity that it was created with.
     async fn table(&self, client: &mut Client) -> Attempt {
         let name = format!("{}-{}", self.table, self.name());
         let f = self.operation.f;
@@ -360,7 +367,8 @@ impl Asked<'_> {
         }
         if f == Function::Delete {
             return match client.call("DeleteTable", &json!({"TableName": name})).await {
-                // To delete what is not there leaves it absent as well.
+                // Deleting a table that does not exist counts as success, because the table is
+                // absent afterward either way.
                 Outcome::Refused(reason) if reason.code == "ResourceNotFoundException" => {
                     Ok(Completion::done())
                 }
@@ -378,7 +386,8 @@ impl Asked<'_> {
             json!({"ReadCapacityUnits": units, "WriteCapacityUnits": 1});
         match client.call("CreateTable", &body).await {
             Outcome::Refused(reason) if reason.code == "ResourceInUseException" => {
-                // The error does not say which one is in the way.
+                // Record no old value, because the error does not say what the existing table's
+                // value is.
                 let failed = [("failed".to_owned(), true.into())];
                 Ok(Completion::Done(failed.into_iter().collect()))
             }
@@ -389,7 +398,8 @@ impl Asked<'_> {
         }
     }
 
-    /// Reads accounts at one moment; if money is to move, writes them unless they changed meanwhile.
+    /// Reads accounts in one transaction. For a transfer, then writes them in a second transaction,
+    /// on condition that they have not changed.
     async fn transaction(&self, client: &mut Client) -> Attempt {
         let steps = self.operation.fields["value"].as_array().cloned().unwrap_or_default();
         let reads: Vec<&str> = steps
@@ -449,7 +459,7 @@ impl Asked<'_> {
 struct Account {
     balance: i64,
     version: i64,
-    /// Names the write that left it so; 0 is none.
+    /// The id of the write that produced this version, or 0 for the initial version.
     write: i64,
 }
 
@@ -464,7 +474,8 @@ impl Account {
         json!(["r", name, write, self.version])
     }
 
-    /// The request for its next version, if it still has this one.
+    /// Builds the request that writes the account's next version, on condition that it still has
+    /// this one.
     fn put(&self, table: &str, name: &str, balance: i64, write: i64) -> Value {
         let version = self.version.to_string();
         json!({"Put": {
@@ -479,8 +490,9 @@ impl Account {
     }
 }
 
-/// Waits until the global index holds each key with the table's value, and says what still differs after `time_limit`.
-/// `last` has the values that were read last.
+/// Waits until the global index has the table's value for each key. Returns a description of what
+/// still differs after `time_limit`, if anything does. `last` holds the values from the final
+/// reads.
 pub(super) async fn index_differs(
     client: &mut Client,
     prefix: &str,
@@ -517,7 +529,8 @@ pub(super) async fn index_differs(
                 ));
             }
             tokio::time::sleep(PAUSE).await;
-            // A write whose client has timed out may have taken effect after the last read.
+            // Read the table again, because a write that timed out may have taken effect after the
+            // final read.
             let read = json!({
                 "TableName": table(Kind::Index), "ConsistentRead": true,
                 "Key": {"k": {"S": format!("{prefix}{key}")}, "r": {"S": "r"}},
@@ -533,7 +546,7 @@ pub(super) async fn index_differs(
     None
 }
 
-/// The value in an item that the load wrote.
+/// Extracts the value from an item that the workload wrote.
 fn value_of(item: &Item) -> Result<i64, String> {
     let value = item.get("v").and_then(|value| value.get("N")).and_then(Value::as_str);
     let value = value.and_then(|digits| digits.parse().ok());

@@ -1,5 +1,5 @@
-//! Operations as requests of etcd's HTTP gateway (`/v3/kv/..`, version 3.4 and later), and their
-//! answers as completions.
+//! Translates operations into requests to etcd's HTTP gateway (`/v3/kv/..`, version 3.4 and later),
+//! and the responses into completions.
 
 use ringleader_client::{Client, Outcome};
 use serde_json::{Value, json};
@@ -8,16 +8,17 @@ use crate::generator::Operation;
 use crate::history::{Fields, Function};
 use crate::recorder::Completion;
 
-/// How reads are answered.
+/// The consistency of reads from etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EtcdReads {
-    /// Through a quorum: etcd's default.
+    /// Reads go through a quorum. This is etcd's default.
     Linearizable,
-    /// From the member that was asked, however old.
+    /// The member that receives a read answers it locally, so the result may be stale.
     Serializable,
 }
 
-/// Sends one operation, without retries. [`super::Target::supports`] refuses other workloads.
+/// Sends one operation, without retries. [`super::Target::supports`] rejects the workloads whose
+/// operations are not implemented here.
 pub(super) async fn ask(
     client: &mut Client,
     reads: EtcdReads,
@@ -61,7 +62,8 @@ pub(super) async fn ask(
     }
 }
 
-/// A write if a condition holds, else a read of what is there instead.
+/// Builds an etcd transaction that writes the value if the condition holds, and otherwise reads the
+/// current value.
 fn transaction(key: &str, operation: &Operation) -> Value {
     let value = &operation.fields["value"];
     let (condition, value) = match (operation.f, value.as_array()) {
@@ -85,8 +87,8 @@ fn transaction(key: &str, operation: &Operation) -> Value {
 fn written(outcome: Outcome<Value>) -> Completion {
     match outcome {
         Outcome::Ok(_) => Completion::done(),
-        // The gateway answers with 400s also where a leader was lost half way: only what it did not
-        // get at all is certain.
+        // The gateway also returns 4xx errors if the leader was lost partway through a write. Only
+        // a request that never reached the gateway certainly had no effect.
         Outcome::Refused(reason) if reason.code.starts_with("not ") => {
             Completion::NoEffect(reason.to_string())
         }
@@ -97,8 +99,9 @@ fn written(outcome: Outcome<Value>) -> Completion {
     }
 }
 
-/// The number under the only key of a range, or null if there is none. Anything else becomes a text,
-/// which no client writes, so the checker rejects the history.
+/// Returns the number stored under the only key of a range response, or null if the key is absent.
+/// Anything else is returned as a string, which no client writes, so that the checker rejects the
+/// history.
 fn value_in(answer: &Value) -> Value {
     let found = &answer["kvs"];
     let number = match found.as_array().map(Vec::as_slice) {
@@ -119,7 +122,7 @@ fn number(value: &Value) -> String {
 
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// RFC 4648, section 4.
+/// Encodes bytes as base64 (RFC 4648, section 4).
 fn base64(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.chunks(3) {
@@ -159,7 +162,7 @@ mod tests {
 
     #[test]
     fn bytes_travel_as_the_standard_says() {
-        // RFC 4648, section 10.
+        // The test vectors from RFC 4648, section 10.
         for (bytes, text) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foobar", "Zm9vYmFy")]
         {

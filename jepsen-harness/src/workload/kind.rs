@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// What the clients do.
+/// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Items: reads, puts, conditional puts and deletes.
@@ -16,17 +16,17 @@ pub enum Kind {
     Set,
     /// Money moves between accounts in transactions.
     Bank,
-    /// Eventual reads of items.
+    /// Eventually consistent reads of items.
     Sessions,
     /// All clients work on one item.
     HotKey,
-    /// Tables are made, described and deleted.
+    /// Tables are created, described and deleted.
     Tables,
     /// Items are read through indexes as well.
     Index,
 }
 
-/// What is asked of a history.
+/// The consistency property that a history is checked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Question {
     /// Items are linearizable.
@@ -39,8 +39,8 @@ pub enum Question {
     Sets,
     /// Transactions are strictly serializable.
     Transactions,
-    /// Reads of one connection never go back; that all nodes agree in the end is found without a
-    /// checker.
+    /// Reads on one connection are monotonic. That all nodes eventually agree is checked
+    /// separately, without the history checker.
     Sessions,
 }
 
@@ -58,7 +58,7 @@ impl Kind {
         Self::Index,
     ];
 
-    /// The name on the command line.
+    /// Returns the workload's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -74,7 +74,7 @@ impl Kind {
         }
     }
 
-    /// One line for `jepsen list`.
+    /// Returns a one-line description for `jepsen list`.
     #[must_use]
     pub fn does(self) -> &'static str {
         match self {
@@ -94,7 +94,7 @@ impl Kind {
         }
     }
 
-    /// What is asked of its history.
+    /// Returns the property that this workload's history is checked for.
     #[must_use]
     pub fn question(self) -> Question {
         match self {
@@ -107,7 +107,8 @@ impl Kind {
         }
     }
 
-    /// Fewer acknowledged operations than so many in a second of load void the run.
+    /// Returns the minimum number of acknowledged operations per second of load. A run with fewer
+    /// is void.
     #[must_use]
     pub fn rate_min(self) -> u64 {
         match self {
@@ -123,7 +124,7 @@ impl Kind {
 }
 
 impl Question {
-    /// The line in the verdict table.
+    /// Returns the property's name in the verdict table.
     #[must_use]
     pub fn promise(self) -> &'static str {
         match self {
@@ -135,7 +136,7 @@ impl Question {
         }
     }
 
-    /// The model and the level, as `lincheck` names them.
+    /// Returns the model and the level, as `lincheck` names them.
     pub(crate) fn settings(self) -> (&'static str, &'static str) {
         match self {
             Self::Items => ("item", "linearizable"),
@@ -147,7 +148,7 @@ impl Question {
         }
     }
 
-    /// How `lincheck check` is asked the same.
+    /// Returns the arguments with which `lincheck check` checks the same property.
     #[must_use]
     pub fn arguments(self) -> &'static str {
         match self {

@@ -1,8 +1,10 @@
-//! List-append transactions, which run beside the `bank` workload on its table while that splits.
+//! List-append transactions, which run alongside the `bank` workload on the same table while it
+//! splits.
 //!
-//! A transaction appends to several lists or reads several. One that has a single list is sent as `UpdateItem`
-//! or `GetItem`, so the history also shows whether those are ordered with transactions. Every read reveals the
-//! order of all earlier appends, including those whose outcome was unknown.
+//! A transaction either appends to several lists or reads several lists. A transaction on a single
+//! list is sent as `UpdateItem` or `GetItem`, so the history also shows whether those requests are
+//! ordered correctly with transactions. Every read reveals the order of all earlier appends,
+//! including those whose outcome was unknown.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,11 +26,11 @@ use crate::judge::{Judgement, judge_lists};
 use crate::recorder::{Completion, Recorder};
 use crate::verdict::{Row, Verdict, grouped};
 
-/// Lists in use at a time.
+/// The number of lists in use at a time.
 const LISTS: u64 = 8;
-/// After so many appends the oldest list is replaced by a new one, so that lists stay short.
+/// After this many appends, the oldest list is replaced by a new one, so that lists stay short.
 const APPENDS_PER_LIST: u64 = 40;
-/// Lists in one transaction, at most.
+/// The maximum number of lists in one transaction.
 const WIDTH_MAX: usize = 4;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -41,14 +43,14 @@ struct Shared {
     recorder: Recorder,
     stop: AtomicBool,
     next_process: AtomicU64,
-    /// Counts appends. Each appends its own number.
+    /// The number of appends so far. Each append uses its own number as its value.
     appends: AtomicU64,
-    /// Acknowledged transactions that appended to several lists.
+    /// The number of acknowledged transactions that appended to several lists.
     committed: AtomicU64,
 }
 
 impl Shared {
-    /// The first list that is in use.
+    /// Returns the number of the oldest list in use.
     fn first_list(&self) -> u64 {
         self.appends.load(Ordering::Relaxed) / APPENDS_PER_LIST
     }
@@ -69,7 +71,7 @@ fn request(list: u64) -> Value {
     json!({"TableName": dynamo::table(Kind::Bank), "Key": {"k": {"S": name(list)}}})
 }
 
-/// The numbers in the answer to a read of one list.
+/// Extracts the elements from the response to a read of one list.
 fn elements(answer: &Value) -> Vec<Option<u64>> {
     let list = answer["Item"]["l"]["L"].as_array().into_iter().flatten();
     list.map(|element| element["N"].as_str()?.parse().ok()).collect()
@@ -88,7 +90,7 @@ impl Connection {
         operation
     }
 
-    /// Returns whether the transaction was acknowledged.
+    /// Records a transaction's completion, and returns whether it was acknowledged.
     fn end(&mut self, operation: &Operation, completion: &Completion) -> bool {
         self.shared.recorder.complete(self.process, self.node, operation, completion);
         if matches!(completion, Completion::Unknown(_)) {
@@ -114,7 +116,7 @@ impl Connection {
             [one] => self.client.call("UpdateItem", &one["Update"]).await,
             all => self.client.call("TransactWriteItems", &json!({"TransactItems": all})).await,
         };
-        // A conflict is a refusal: the transaction must never be seen.
+        // A conflict counts as a refusal, so the transaction's appends must never become visible.
         let completion = match outcome {
             Outcome::Ok(_) => Completion::done(),
             Outcome::Refused(reason) => Completion::NoEffect(reason.to_string()),
@@ -193,8 +195,8 @@ impl Lists {
         Ok(Self { shared, clients, history })
     }
 
-    /// After the heal: appends to every list once more, which a lock would prevent, reads it, and checks the
-    /// history.
+    /// Finishes after the faults are healed. Appends to and reads every list once more, which a
+    /// leftover lock would prevent, and then checks the history.
     pub(crate) async fn finish(mut self, apis: &[SocketAddr]) -> Result<[Row; 2]> {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(ended) = self.clients.join_next().await {

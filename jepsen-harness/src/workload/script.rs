@@ -11,36 +11,36 @@ use crate::generator::{Keys, Operation, Random};
 use crate::history::{Condition, Function};
 use crate::recorder::Completion;
 
-/// A seeded stream of operations, which learns from what came back.
+/// A seeded stream of operations that can adapt to the responses so far.
 pub trait Script: Send {
-    /// The next operation.
+    /// Returns the next operation.
     fn next(&mut self) -> Operation;
 
-    /// The next operation of a client that only reads.
+    /// Returns the next operation for a client that only reads.
     fn read(&mut self) -> Operation;
 
-    /// Tells what came back.
+    /// Informs the script of an operation's completion.
     fn observe(&mut self, operation: &Operation, completion: &Completion);
 
-    /// What to read once more when everything is healed.
+    /// Returns the final reads to perform once all faults are healed.
     fn last(&self) -> Vec<Operation>;
 
-    /// Answers that no order of operations explains, found without a checker.
+    /// Returns the violations that the script detected by itself, without the history checker.
     fn complaints(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// How large a script's world is.
+/// The number of objects that a script uses, and how long it uses each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
     /// How many objects are in use at a time.
     pub keys: usize,
-    /// After how many operations one is replaced by a fresh one.
+    /// The number of operations after which an object is replaced by a fresh one.
     pub operations_per_key: u64,
 }
 
-/// The script of a workload.
+/// Creates the script for a workload.
 #[must_use]
 pub fn script(kind: Kind, random: Random, size: Size) -> Box<dyn Script> {
     let most = |most: u64| Size { operations_per_key: size.operations_per_key.min(most), ..size };
@@ -49,22 +49,25 @@ pub fn script(kind: Kind, random: Random, size: Size) -> Box<dyn Script> {
             Box::new(Cells::new(kind, random, size))
         }
         Kind::HotKey => Box::new(Cells::new(kind, random, Size { keys: 1, ..size })),
-        // A deleted table leaves nothing behind by which the checker could tell it from another.
+        // Use fewer operations per table, because a deletion leaves no unique value by which the
+        // checker could tell it from another.
         Kind::Tables => Box::new(Cells::new(kind, random, most(60))),
-        // No value says which of the unknown additions happened: fewer of them on one key.
+        // Use fewer operations per key, because no value identifies which of the additions with
+        // unknown outcomes took effect.
         Kind::Counter => Box::new(Sums::new(kind, random, most(150))),
         Kind::Set => Box::new(Sums::new(kind, random, most(100))),
         Kind::Bank => Box::new(Bank::new(random)),
     }
 }
 
-/// Objects with one value each: items, registers, tables.
+/// A script for objects that hold a single value: items, registers and tables.
 struct Cells {
     kind: Kind,
     random: Random,
     keys: Keys,
     last_value: i64,
-    /// What was last seen under a key: makes conditions hold about as often as not.
+    /// The last value seen for each key. Conditions use it, so that they hold about half of the
+    /// time.
     seen: BTreeMap<String, i64>,
 }
 
@@ -77,7 +80,8 @@ impl Cells {
     fn read_of(&mut self, key: &str) -> Operation {
         let f = if self.kind == Kind::Register { Function::Read } else { Function::Get };
         let operation = Operation::on(f, key);
-        // A read through the index is a read of the item, and must see the same.
+        // A read through the index is checked as a read of the item, and must return the same
+        // value.
         if self.kind == Kind::Index && self.random.below(2) == 0 {
             return operation.with("through", "index");
         }
@@ -166,7 +170,7 @@ impl Script for Cells {
     }
 }
 
-/// Counters, or sets of numbers.
+/// A script for counters or for sets of numbers.
 struct Sums {
     kind: Kind,
     random: Random,
@@ -187,7 +191,8 @@ impl Script for Sums {
         let share = self.random.below(100);
         match (self.kind, share) {
             (_, 0..40) => Operation::on(Function::Read, &key),
-            // Powers of two would tell every addition apart; a counter is asked for more.
+            // Use small amounts. Distinct powers of two would identify every addition, but a
+            // counter gets too many additions for that.
             (Kind::Counter, _) => {
                 let amount = 1 + self.random.index(9);
                 Operation::on(Function::Add, &key).with("value", amount)
@@ -215,17 +220,17 @@ impl Script for Sums {
     }
 }
 
-/// How many accounts a bank has, and what is in each at first.
+/// The number of accounts in the bank.
 pub(super) const ACCOUNTS: usize = 8;
-/// What is in each account at first.
+/// The initial balance of each account.
 pub(super) const BALANCE: i64 = 100;
 
-/// The name of an account.
+/// Returns the name of an account.
 pub(super) fn account(number: usize) -> String {
     format!("a{number}")
 }
 
-/// Accounts between which money moves, in transactions.
+/// A script that moves money between accounts in transactions.
 struct Bank {
     random: Random,
     last_value: i64,

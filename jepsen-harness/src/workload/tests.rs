@@ -5,7 +5,8 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-/// Serves an index that has the value 2, and a table that has 1 for the first request and `later` afterwards.
+/// Starts a mock server whose index has the value 2, and whose table has the value 1 for the first
+/// request and `later` afterward.
 async fn serve(later: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

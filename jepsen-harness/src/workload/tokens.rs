@@ -1,7 +1,8 @@
-//! Clients with session tokens, which run beside the `sessions` workload on its table.
+//! Clients with session tokens, which run alongside the `sessions` workload on the same table.
 //!
-//! Each client sends every request to another node or router, and reads only eventually. Its whole life is one
-//! session, and the history must keep all four session guarantees.
+//! Each client switches between nodes and routers from one request to the next, and uses only
+//! eventually consistent reads. A client keeps one session for the whole run, and the history must
+//! satisfy all four session guarantees.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,34 +25,37 @@ use crate::recorder::{Completion, Recorder};
 use crate::verdict::{Row, Verdict, grouped};
 
 const CLIENTS: usize = 4;
-/// Items in use at a time.
+/// The number of items in use at a time.
 const ITEMS: u64 = 6;
-/// After so many puts the oldest item is replaced by a new one, so that items spread over the partitions.
+/// After this many puts, the oldest item is replaced by a new one, so that items spread over the
+/// partitions.
 const PUTS_PER_ITEM: u64 = 20;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest pause of a client between two items. It makes none between its operations on one.
+/// The maximum pause of a client between two items. There is no pause between its operations on the
+/// same item.
 const PAUSE_MAX_MS: u64 = 100;
 
 struct Shared {
     recorder: Recorder,
     stop: AtomicBool,
     next_process: AtomicU64,
-    /// Counts puts. Each stores its own number.
+    /// The number of puts so far. Each put stores its own number as its value.
     puts: AtomicU64,
-    /// Reads that were answered right after an acknowledged put at another node.
+    /// The number of successful reads that directly followed an acknowledged put at a different
+    /// node.
     read_back: AtomicU64,
 }
 
 struct Roamer {
     shared: Arc<Shared>,
     process: u64,
-    /// One for each node and router, all in the same session.
+    /// One client for each node and router, all sharing one session.
     clients: Vec<Client>,
 }
 
 impl Roamer {
-    /// Returns whether the operation was acknowledged.
+    /// Performs and records an operation, and returns whether it was acknowledged.
     async fn perform(&mut self, node: usize, operation: &Operation) -> bool {
         self.shared.recorder.invoke(self.process, node, operation);
         let completion =
@@ -96,7 +100,8 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    /// Starts the clients, which write their history to a file. `None` if the server is of a release without tokens.
+    /// Starts the clients, which write their history to a file. Returns `None` if the server is
+    /// from a release without session tokens.
     pub(crate) async fn start(
         history: PathBuf,
         apis: &[SocketAddr],

@@ -1,4 +1,4 @@
-//! A run that cannot start is void, and its JSON and JUnit reports say so.
+//! Tests that a run that cannot start is void, and that its JSON and JUnit reports say so.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -32,7 +32,7 @@ fn an_external_server_that_never_answers_is_reported() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = listener.local_addr().unwrap().to_string();
     thread::spawn(move || listener.incoming().for_each(drop));
-    // Without `--faults`, so the default must suit an external server.
+    // Omit `--faults`, to check that the default works for an external server.
     let document = assert_void(&["run", "--target", "dynamodb", "--endpoint", &endpoint]);
     assert!(document["error"].is_string(), "{document}");
 }

@@ -1,11 +1,12 @@
-//! Bad arguments: one clear line on standard error, exit code 2, and nothing started.
+//! Tests that bad arguments produce one clear line on standard error and exit code 2, and start
+//! nothing.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs::File;
 use std::process::{Command, Stdio};
 
-/// Runs a program of this package and returns its exit code and what it said.
+/// Runs a program of this package, and returns its exit code, standard output and standard error.
 fn run(program: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
     let output = Command::new(program).args(arguments).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -13,7 +14,7 @@ fn run(program: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
 }
 
 const JEPSEN: &str = env!("CARGO_BIN_EXE_jepsen");
-/// For runs that end before they have results.
+/// The output directory for runs that end before they have any results.
 const NOWHERE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/arguments");
 const VERIFY: &str = env!("CARGO_BIN_EXE_verify");
 

@@ -1,6 +1,7 @@
-//! Three real processes of the release binary, real disks, real sockets.
+//! Tests the harness against three real server processes, with real disks and sockets.
 //!
-//! The long version: `cargo jepsen run --faults kill-all --seconds 6 --repeat 20`.
+//! For a longer version of these tests, run
+//! `cargo jepsen run --faults kill-all --seconds 6 --repeat 20`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -16,12 +17,13 @@ use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
 
-/// The program in `RINGLEADER`, or else the server of the build that this test belongs to.
+/// The server to test: the program in `RINGLEADER` if that is set, and otherwise the server from
+/// the same build as this test.
 static NODE: LazyLock<PathBuf> = LazyLock::new(|| {
     std::env::var_os("RINGLEADER").map_or_else(|| find(&[SERVER]).unwrap().remove(0), PathBuf::from)
 });
 
-/// Runs these faults, one per slot of 3.5 s, and demands that everything holds.
+/// Injects these faults, one per 3.5-second slot, and asserts that every check holds.
 async fn survives(names: &str, seed: u64) {
     survives_with(names, seed, &|text| eprintln!("{text}")).await;
 }
@@ -73,7 +75,7 @@ async fn a_killed_node_comes_back_and_a_leader_that_is_cut_off_serves_nothing_st
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_fault_that_begins_late_is_still_held() {
-    // The delay stands for a long search for the leader.
+    // The delay simulates a long search for the leader.
     let delay = |text: &str| {
         if text.starts_with("fault: ") {
             std::thread::sleep(Duration::from_secs(2));

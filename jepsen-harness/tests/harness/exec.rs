@@ -1,5 +1,5 @@
-//! `jepsen run --target exec` and `jepsen shrink`, with nodes and clients that are shell scripts. No
-//! verdict here depends on timing.
+//! Tests `jepsen run --target exec` and `jepsen shrink`, with nodes and clients that are shell
+//! scripts. No verdict here depends on timing.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,7 +12,8 @@ use tempfile::TempDir;
 const NODE: &str =
     "start = 'echo $$ > \"$DATA_DIR/pid\"; exec sleep 600'\nready = 'test -s \"$DATA_DIR/pid\"'";
 
-/// A directory with a `system.toml`, and a client that runs `reply` for each `$request`, whose id is `$id`.
+/// Creates a directory with a `system.toml` and a client script. The script runs `reply` for each
+/// `$request`, whose id is `$id`.
 fn system(node: &str, client: &str, reply: &str) -> TempDir {
     let directory = TempDir::new().unwrap();
     let config = format!("[node]\n{node}\n[client]\ncommand = 'sh client.sh'\n{client}\n");
@@ -116,8 +117,8 @@ fn with_nodes(directory: &TempDir, nodes: usize) {
         .unwrap();
 }
 
-/// Two nodes that keep sets in shared files. `prelude` runs first, and may `continue` or set `$seen`, the command that
-/// lists what a read returns.
+/// Creates a system of two nodes that keep sets in shared files. `prelude` runs first for each
+/// request. It may `continue`, or set `$seen`, the command that lists what a read returns.
 fn sets(settings: &str, prelude: &str) -> TempDir {
     let reply = format!(
         r#"key=${{request#*\"key\":\"}}; key=${{key%%\"*}}; seen=cat; touch "$key"
@@ -161,7 +162,8 @@ fn the_cluster_is_initialized_once_before_it_needs_a_leader() {
     assert_eq!(fs::read_to_string(directory.path().join("initialized")).unwrap(), "0\n");
 }
 
-/// The nodes dial each other only on the further port, so the fault has an effect only if it cuts that port too.
+/// The nodes dial each other only on the additional port, so the fault has an effect only if it
+/// cuts that port too.
 #[test]
 #[ignore = "slow"]
 fn a_network_fault_cuts_a_further_peer_port() {

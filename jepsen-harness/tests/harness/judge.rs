@@ -1,5 +1,5 @@
-//! The checker reads what the recorder writes: a valid history passes, and an invalid one is rejected
-//! with the offending operation named.
+//! Tests that the checker can read what the recorder writes. A valid history passes, and an invalid
+//! one is rejected with the offending operation named.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,7 +12,7 @@ use jepsen_harness::recorder::{Completion, Recorder};
 use jepsen_harness::workload::Question;
 use tempfile::TempDir;
 
-/// A history in the making, on one key.
+/// A history on one key that a test is building.
 struct Story {
     recorder: Recorder,
     file: PathBuf,
@@ -26,7 +26,7 @@ impl Story {
         Self { recorder: Recorder::create(&file).unwrap(), file, _directory: directory }
     }
 
-    /// One operation of a process, from beginning to end.
+    /// Records the invocation and the completion of one operation.
     fn tell(&self, process: u64, operation: &Operation, end: &Completion) {
         self.recorder.invoke(process, 0, operation);
         self.recorder.complete(process, 0, operation, end);
@@ -62,7 +62,7 @@ fn done() -> Completion {
     Completion::done()
 }
 
-/// Every line the recorder can write, in an order that makes sense.
+/// Builds a valid history that contains every kind of line that the recorder can write.
 fn legal_story() -> Story {
     let story = Story::new();
     story.tell(0, &get(), &read(None));
@@ -86,7 +86,7 @@ fn a_legal_history_is_acquitted() {
     let story = legal_story();
     story.tell(1, &get(), &read(None));
     let judgement = story.judge();
-    // The refused put is no part of the history, everything else is.
+    // Every operation counts except the refused put.
     assert!(matches!(judgement, Judgement::Legal { operations: 9, .. }), "{judgement:?}");
 }
 

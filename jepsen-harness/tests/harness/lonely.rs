@@ -1,5 +1,5 @@
-//! The harness is pointed at a cluster that is known to break, and must say so: nodes that never
-//! replicate (`examples/lonely.rs`).
+//! Tests that the harness reports a violation for a cluster that is known to be broken, because its
+//! nodes never replicate (`examples/lonely.rs`).
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -15,7 +15,7 @@ use jepsen_harness::verdict::Verdict;
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
 
-/// The example that cargo built beside this test: `target/debug/examples/lonely`.
+/// Returns the path of the example that cargo built with this test: `target/debug/examples/lonely`.
 fn lonely() -> PathBuf {
     let this = std::env::current_exe().unwrap();
     let profile = this.parent().unwrap().parent().unwrap();
@@ -43,7 +43,7 @@ fn plan(directory: PathBuf, faults: &str, seconds: u64) -> Plan {
 #[tokio::test]
 async fn nodes_that_never_replicate_produce_an_invalid_history() {
     let directory = TempDir::new().unwrap();
-    // One slot of the schedule: an undisturbed start, all nodes killed, a recovery.
+    // Run one slot of the schedule: an undisturbed start, a kill of all nodes, and a recovery.
     let plan = plan(directory.path().to_owned(), "kill-all", 4);
     let outcome = run(&plan, &|_| {}).await.unwrap();
 
@@ -59,7 +59,7 @@ async fn nodes_that_never_replicate_produce_an_invalid_history() {
     assert!(outcome.counterexamples()[0].1.contains("process"));
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.counts.acknowledged >= 100, "{:?}", outcome.counts);
-    // Every node was killed and wrote a log of two lives.
+    // Every node was killed and restarted, so its log shows two starts.
     for node in 0..3 {
         let log = std::fs::read_to_string(directory.path().join(format!("node-{node}.log")));
         assert_eq!(log.unwrap().matches("starts").count(), 2);

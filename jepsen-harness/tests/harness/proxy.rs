@@ -1,5 +1,6 @@
-//! A link carries until it is cut, carries nothing while it is cut, and carries again when healed;
-//! and its counters say so, because a fault without a measured effect voids a run.
+//! Tests that a link forwards data until it is cut, forwards nothing while it is cut, and forwards
+//! again when healed. Also tests its counters, because a fault without a measured effect voids a
+//! run.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -10,7 +11,7 @@ use jepsen_harness::proxy::{Condition, Link, Links, Traffic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A listener that returns whatever it is sent.
+/// Starts a listener that echoes everything it receives, and returns its address.
 async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -19,7 +20,8 @@ async fn echo() -> SocketAddr {
             let (mut stream, _) = listener.accept().await.unwrap();
             tokio::spawn(async move {
                 let (mut read, mut write) = stream.split();
-                // A cut resets the connection under us: that is the subject of the test.
+                // Ignore the error, because the tests deliberately reset this connection by cutting
+                // the link.
                 let _reset = tokio::io::copy(&mut read, &mut write).await;
             });
         }
@@ -34,7 +36,7 @@ async fn echoes(stream: &mut TcpStream) -> bool {
         && &answer == b"hello"
 }
 
-/// Whether a fresh connection through the link works.
+/// Returns whether a new connection through the link works.
 async fn reaches(address: SocketAddr) -> bool {
     match TcpStream::connect(address).await {
         Ok(mut stream) => echoes(&mut stream).await,
@@ -88,7 +90,7 @@ async fn a_stalled_link_delivers_late_what_it_held_back() {
 
     link.set(Condition::STALLED);
     stream.write_all(b"world").await.unwrap();
-    // The link has it, and does not pass it on.
+    // Wait until the link has received the data and is holding it back.
     while link.traffic().held_back < 5 {
         tokio::task::yield_now().await;
     }

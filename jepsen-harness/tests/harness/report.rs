@@ -1,5 +1,5 @@
-//! The structure of a report: everything a reader needs is in the one file, and nothing in it
-//! points outside.
+//! Tests the structure of a report: the one file contains everything that a reader needs, and
+//! refers to nothing external.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -25,7 +25,8 @@ fn line(process: u64, stage: Stage, time_ms: u64) -> Line {
     })
 }
 
-/// A run of 1.5 s: one operation a bucket that takes 1 ms, then one that is unknown.
+/// Builds the outcome of a 1.5-second run: one 1 ms operation per bucket, followed by one operation
+/// with an unknown outcome.
 fn outcome(rows: &[Row]) -> Outcome {
     let mut lines = Vec::new();
     for bucket in 0..12 {
@@ -74,7 +75,7 @@ fn html() -> String {
     .into_string()
 }
 
-/// The headlines in order, as a reader scrolls past them.
+/// Returns the report's headlines in order.
 fn headlines(html: &str) -> Vec<&str> {
     html.split("<h2>").skip(1).filter_map(|rest| rest.split("</h2>").next()).collect()
 }

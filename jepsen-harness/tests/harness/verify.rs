@@ -1,5 +1,5 @@
-//! `verify` from its arguments to its exit code, with a scripted model checker and the lonely node
-//! beside it: what it says when something is violated, caught, or not caught.
+//! Tests `verify` end to end, with a scripted model checker and the `lonely` example as its server.
+//! Checks what it reports when a property is violated, and when a mutant is or is not caught.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,7 +12,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Speaks the documents that were agreed with the model checker.
+/// A fake model checker that prints the same JSON documents as the real one.
 const MODEL: &str = r#"#!/bin/sh
 echo "exploring: $*" >&2
 model() {
@@ -48,18 +48,20 @@ esac
 /// A mutant that the clients of a cluster notice.
 const PLANTED: &str = "rule = 'a rule'\ncluster = { workload = 'item', faults = 'none' }\n";
 
-/// What a run of `verify` came to.
+/// The exit code and output of a run of `verify`.
 struct Ended {
     code: Option<i32>,
     stdout: String,
     stderr: String,
 }
 
-/// A directory with `verify` and its neighbours, and a checkout with two mutants.
+/// Creates a directory that contains `verify`, the programs that it runs, and a checkout with two
+/// mutants.
 fn stage() -> TempDir {
     let stage = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let at = |name: &str| stage.path().join(name);
-    // Links and not copies: a program that is still being written cannot be started.
+    // Use hard links rather than copies, because a program that is still open for writing cannot be
+    // executed.
     fs::hard_link(env!("CARGO_BIN_EXE_verify"), at("verify")).unwrap();
     let this = std::env::current_exe().unwrap();
     let profile = this.parent().and_then(Path::parent).unwrap();
@@ -83,7 +85,7 @@ fn command(stage: &TempDir, arguments: &[&str]) -> Command {
         .args(arguments)
         .args(["--seconds", "4", "--out", "../results"])
         .current_dir(stage.path().join("checkout"))
-        // Not through cargo: the neighbours are taken.
+        // Hide cargo, so that `verify` uses the programs in its own directory.
         .env_remove("CARGO")
         .env_remove("CARGO_MANIFEST_DIR");
     command
@@ -134,7 +136,8 @@ fn the_summary_groups_models_and_lists_only_what_failed() {
     let stage = stage();
     let words =
         |text: &str| text.split(' ').filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ");
-    // As from a test of another project: its cargo must not be asked to build our programs.
+    // Simulate a call from another project's test, whose cargo must not be asked to build our
+    // programs.
     let mut foreign = command(&stage, &[]);
     foreign.env("CARGO", "/nonexistent/cargo").env("CARGO_PKG_NAME", "other");
     let brief = ended(&foreign.output().unwrap());
@@ -169,7 +172,8 @@ fn the_summary_groups_models_and_lists_only_what_failed() {
     assert!(outside.stderr.contains("--mutant needs Ringleader's source"), "{}", outside.stderr);
 }
 
-/// Speaks for cargo. It builds the server only once the test has seen the verdict of the models, and then fails.
+/// A fake cargo. Its build of the server blocks until the test has seen the verdict of the models,
+/// and then fails.
 const CARGO: &str = r#"#!/bin/sh
 stage="$(dirname "$0")"
 case "$*" in

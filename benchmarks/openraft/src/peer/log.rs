@@ -25,7 +25,7 @@ struct Held {
 }
 
 impl Held {
-    /// How many entries precede an index.
+    /// Returns the number of held entries that precede `index`.
     fn before(&self, index: u64) -> usize {
         let first = self.entries.front().map_or(0, |it| it.log_id.index);
         usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX).min(self.entries.len())
@@ -50,7 +50,8 @@ impl Log {
                 for (bytes, _) in &group {
                     wal.append(0, bytes);
                 }
-                // The directory is deleted at the end of a run.
+                // Exit quietly on an error, which happens when the directory is deleted at the end
+                // of a run.
                 if wal.commit().is_err() {
                     return;
                 }

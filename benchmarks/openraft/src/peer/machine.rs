@@ -1,4 +1,5 @@
-//! The benchmark's state machine, as openraft wants it. Its snapshots stay in memory, which favours openraft.
+//! The benchmark's state machine, adapted to openraft's interface. Its snapshots stay in memory,
+//! which favors openraft.
 
 use super::Types;
 use crate::state::{Map, Store};
@@ -14,7 +15,8 @@ type Snapshot = SnapshotOf<Types, Vec<u8>>;
 
 pub(crate) struct Machine {
     map: Arc<RwLock<Map>>,
-    /// Takes the commands in place of the map. Its snapshot is only a sync, as in Ringleader.
+    /// The on-disk store, which replaces the map if it is set. Its snapshot is only a sync, as in
+    /// Ringleader.
     store: Option<Store>,
     meta: SnapshotMetaOf<Types>,
     snapshot: Option<Snapshot>,
@@ -73,7 +75,7 @@ impl RaftStateMachine<Types> for Machine {
             }
         }
         if let Some(store) = self.store.as_ref().filter(|_| !batch.is_empty()) {
-            // Each command gives way to its answer.
+            // Replace each command in the batch with its result.
             let written = store.write(|put| {
                 for (command, _) in &mut batch {
                     *command = put(command)?;
@@ -90,7 +92,8 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    /// A sync runs on another thread, and commands wait meanwhile, as in Ringleader.
+    /// Takes a snapshot. For the on-disk store, the sync runs on another thread while commands
+    /// wait, as in Ringleader.
     async fn get_snapshot_builder(&mut self) -> Taken {
         let snapshot = if let Some(mut store) = self.store.take() {
             let synced = tokio::task::spawn_blocking(move || store.sync().map(|()| store)).await;

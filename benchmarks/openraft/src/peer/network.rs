@@ -1,5 +1,6 @@
-//! TCP for openraft: frames of bincode, with appends pipelined on one connection, as Ringleader pipelines them.
-//! openraft forwards no commands, so a follower's go to the leader on another such connection.
+//! A TCP transport for openraft, with bincode frames. Appends are pipelined on one connection, as
+//! in Ringleader. openraft does not forward commands, so a follower sends them to the leader on
+//! another pipelined connection.
 
 use super::{Command, Raft, Types};
 use futures_util::future::BoxFuture;
@@ -20,21 +21,22 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 
-/// The first byte of a connection says what it carries.
+/// The connection types. The first byte of a connection says which kind of traffic it carries.
 const VOTES: u8 = 0;
 const APPENDS: u8 = 1;
 const COMMANDS: u8 = 2;
 
-/// The forwarded commands that the leader has open at once, as many as a member of Ringleader may have.
+/// The maximum number of forwarded commands in progress at the leader, which matches the limit of a
+/// Ringleader member.
 const COMMANDS_MAX: usize = 4096;
 
-/// A command for the leader, and where its answer goes.
+/// A command to forward to the leader, with the channel for its response.
 pub(super) type Forwarded = (Command, oneshot::Sender<Option<Vec<u8>>>);
 
-/// The most frames in one write to the socket.
+/// The maximum number of frames in one write to the socket.
 const BATCH_MAX: usize = 64;
 
-/// The answer to an append, in the form that can be serialized.
+/// The response to an append, in serializable form.
 type Answer = openraft::raft::StreamAppendResult<Types>;
 
 type Reading = BufReader<OwnedReadHalf>;
@@ -65,7 +67,7 @@ async fn receive<T: DeserializeOwned>(reading: &mut Reading) -> io::Result<T> {
         .0)
 }
 
-/// Sends all that is ready in one write.
+/// Sends a stream of values, and batches those that are ready into one write.
 async fn send_all(
     mut writing: OwnedWriteHalf,
     values: impl Stream<Item = impl Serialize>,
@@ -77,7 +79,7 @@ async fn send_all(
     Ok(())
 }
 
-/// The frames of a connection, until it ends.
+/// Returns a stream of the frames received on a connection, which ends when the connection does.
 fn received<T: DeserializeOwned>(reading: Reading) -> impl Stream<Item = T> {
     stream::unfold(reading, |mut reading| async {
         Some((receive(&mut reading).await.ok()?, reading))
@@ -109,7 +111,7 @@ async fn serve_connection((mut reading, mut writing): Connection, raft: Raft) ->
     send_all(writing, answers.boxed()).await
 }
 
-/// Sends commands to the leader, which answers them in their order.
+/// Forwards commands to the leader, which answers them in order.
 pub(super) async fn forward(
     leader: String,
     mut queued: mpsc::UnboundedReceiver<Forwarded>,
