@@ -1,12 +1,13 @@
-//! What the pure core costs: three replicas in memory, no disk, no network, one thread.
+//! Measures the cost of the pure core, with three replicas in memory on one thread, and no disk or
+//! network.
 //!
 //! ```text
 //! cargo bench -p ringleader-core --bench commit
 //! ```
 //!
-//! Each round hands 64 commands to the leader and carries everything out until all three replicas
-//! have applied them. Printed per committed entry, over all three replicas, driver included: the
-//! CPU time (minimum and median over rounds of rounds).
+//! Each round hands 64 commands to the leader and runs until all three replicas have applied them.
+//! The benchmark prints the elapsed time per committed entry, which covers all three replicas and
+//! the driver. It reports the minimum and the median over several batches of rounds.
 #![expect(clippy::disallowed_types, reason = "a bench measures time")]
 
 #[path = "../tests/properties/cluster.rs"]

@@ -1,11 +1,11 @@
-//! Newtypes for every id, index and number, so that two integers cannot be swapped.
+//! Newtypes for every id, index and number, so that two kinds of integers cannot be confused.
 
-/// A replica's position in its replication group.
+/// A replica's id within its replication group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ReplicaId(pub u8);
 
-/// An election epoch (Paxos: ballot). Starts at 0, never decreases on one replica.
+/// An election term (a ballot in Paxos). It starts at 0, and never decreases on any one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Term(pub u64);
@@ -24,7 +24,7 @@ impl Term {
 pub struct LogIndex(pub u64);
 
 impl LogIndex {
-    /// Before the first entry.
+    /// The index before the first entry.
     pub const ZERO: Self = Self(0);
 
     /// The index after this one.
@@ -33,16 +33,17 @@ impl LogIndex {
         Self(self.0 + 1)
     }
 
-    /// The index before this one; before the first entry there is nothing, so 0 stays 0.
+    /// Returns the index before this one, or 0 if this index is 0.
     #[must_use]
     pub fn previous(self) -> Self {
         Self(self.0.saturating_sub(1))
     }
 }
 
-/// Where a log ends, or the entry before an append. The field order is the comparison order of
-/// Ongaro & Ousterhout 2014, section 5.4.1: later term first, then longer log, so "at least as
-/// up to date" is simply `<=`.
+/// The term and index of an entry, such as the last entry of a log or the entry before an append.
+///
+/// Values compare by term first and then by index, as in Ongaro & Ousterhout 2014, section 5.4.1.
+/// So `a <= b` means that log `b` is at least as up to date as log `a`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogEnd {
@@ -52,14 +53,15 @@ pub struct LogEnd {
     pub index: LogIndex,
 }
 
-/// The number of one I/O of one machine. I/Os are totally ordered and numbered from 1 in each
-/// incarnation, so what is durable is always a prefix: "every I/O up to `n`".
+/// The number of one I/O of one machine. I/Os are totally ordered, and numbered from 1 after each
+/// start. They become durable in that order, so the durable I/Os are always those up to some
+/// number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct IoNumber(pub u64);
 
 impl IoNumber {
-    /// What an effect that waits for no I/O waits for.
+    /// The value that an effect uses if it does not wait for any I/O.
     pub const NONE: Self = Self(0);
 }
 
@@ -68,8 +70,8 @@ impl IoNumber {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Tick(pub u64);
 
-/// A request of the host of one replica. The driver chooses it, unique among the requests that
-/// are still open on that replica.
+/// The id of a client request to one replica. The driver chooses it, and it must be unique among
+/// the requests that are open on that replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestId(pub u64);

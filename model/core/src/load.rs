@@ -1,8 +1,9 @@
-//! When and where a partition splits: by size, or by sustained load at the median of that load.
+//! Decides when and where a partition splits: either because of its size, or because of sustained
+//! load. A split for load is made at the median of that load.
 //!
-//! A [`Sampler`] keeps a uniform sample of the keys that requests name. Once the request rate has stayed
-//! above a threshold for long enough, it yields the token that divides the sample most evenly, or the
-//! reason why no split would help. The result is only advice: any split point is safe.
+//! A [`Sampler`] keeps a uniform sample of the requested keys. Once the request rate has stayed
+//! above a threshold for long enough, it returns the token that divides the sample most evenly, or
+//! the reason why no split would help. The result is only advice: any split point is safe.
 //!
 //! Source: Elhemali et al., `DynamoDB`, USENIX ATC 2022, section 4.4.
 
@@ -10,26 +11,26 @@ use crate::keyspace::range::Token;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// Keys in a sample.
+/// The maximum number of keys in a sample.
 const SAMPLES_MAX: usize = 128;
 
-/// A smaller sample says too little.
+/// The minimum number of keys in a sample that is used to choose a split point.
 const SAMPLES_MIN: usize = 16;
 
-/// The request rate is measured this many times while it must last, so that a short stall does not count
-/// as the end of the load.
+/// The number of intervals into which the sustain time is divided. The request rate is averaged
+/// over each interval, so that a short stall does not count as the end of the load.
 const INTERVALS: u64 = 4;
 
-/// A split must give each side at least one in this many requests.
+/// Each side of a split must get at least `1 / SHARE_MIN_DIVISOR` of the requests.
 const SHARE_MIN_DIVISOR: usize = 8;
 
 /// When a partition should split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SplitPolicy {
-    /// The size above which it splits.
+    /// The size in bytes above which a partition splits.
     pub bytes: u64,
-    /// The request rate above which it splits.
+    /// The request rate above which a partition splits.
     pub requests_per_second: u64,
     /// How long the rate must last, in milliseconds.
     pub sustain_ms: u64,
@@ -71,8 +72,8 @@ impl fmt::Display for Unsplittable {
 /// The last token of the left half, or why there is none.
 pub type SplitPoint = Result<Token, Unsplittable>;
 
-/// Where to split items whose tokens reach from `first` to `last`. Tokens are hashes, so the middle
-/// divides partition keys evenly.
+/// Returns where to split items whose tokens range from `first` to `last`. Tokens are hashes, so
+/// the midpoint divides the partition keys evenly.
 ///
 /// # Errors
 /// When the items have a single token.
@@ -85,10 +86,10 @@ pub fn split_by_size(first: Token, last: Token) -> SplitPoint {
 
 #[derive(Clone, Debug)]
 struct Sample {
-    /// The number of its request.
+    /// The sequence number of the sampled request.
     arrival: u64,
     token: Token,
-    /// What orders keys of one token.
+    /// The bytes that order the keys with the same token.
     rest: Vec<u8>,
 }
 
@@ -102,7 +103,7 @@ pub struct Sampler {
     /// Requests since the rate was last measured.
     recent: u64,
     measured_ms: u64,
-    /// What the last complete sample said, while the load lasts.
+    /// The result of the last complete sample. It is kept for as long as the load lasts.
     verdict: Option<SplitPoint>,
     random: u64,
 }
@@ -135,8 +136,9 @@ impl Sampler {
         }
     }
 
-    /// Where to split, if the load is high and has lasted. The caller asks at intervals well below
-    /// [`SplitPolicy::sustain_ms`]. A partition that `is_throttled` counts as loaded at any rate.
+    /// Returns where to split, if the load is high and has lasted long enough. Call this at
+    /// intervals well below [`SplitPolicy::sustain_ms`]. A partition that `is_throttled` counts as
+    /// highly loaded whatever its request rate.
     pub fn assess(
         &mut self,
         now_ms: u64,
@@ -181,7 +183,8 @@ fn split_by_load(mut samples: Vec<Sample>) -> SplitPoint {
     }
 }
 
-/// Whether nine in ten keys follow their predecessor in the same direction.
+/// Returns whether the keys arrive in order: at least nine in ten consecutive pairs are ascending,
+/// or at least nine in ten are descending.
 fn is_sequential(by_arrival: &[Sample]) -> bool {
     let (mut rising, mut falling) = (0, 0);
     for pair in by_arrival.windows(2) {
@@ -202,7 +205,7 @@ mod tests {
         number.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835)
     }
 
-    /// The advice after each second, given that second's number of requests.
+    /// Returns the sampler's advice after each second, given the number of requests in each second.
     fn advice(rates: &[u128], key: impl Fn(u128) -> (u128, u128)) -> Vec<Option<SplitPoint>> {
         let (mut sampler, mut number, mut now_ms) = (Sampler::new(0), 0, 0);
         let second = |rate: &u128| {

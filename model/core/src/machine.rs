@@ -4,19 +4,19 @@
 //! [`Input`]s, one at a time, and carries out the [`Effect`]s in the order given. There are three
 //! drivers: the model checker, the simulator and the server. A driver promises:
 //!
-//! 1. I/Os ([`Effect::Write`]) become durable in the order in which they were issued: what is
-//!    durable is a prefix, and a crash loses any suffix that was not yet reported as
-//!    [`Input::Persisted`].
-//! 2. An effect that names an I/O in `after` is carried out only when that I/O, and with it all
-//!    earlier ones, is durable. Nothing else expresses "flush before send".
-//! 3. After a crash the machine starts again by [`Machine::recover`] from the [`Machine::fold`]
-//!    of exactly the durable prefix, and I/O numbers start at 1 again.
+//! 1. I/Os ([`Effect::Write`]) become durable in the order in which they were issued. So the
+//!    durable I/Os are always a prefix, and a crash may lose any suffix that was not yet reported
+//!    as [`Input::Persisted`].
+//! 2. An effect that names an I/O in `after` is carried out only once that I/O, and so every
+//!    earlier one, is durable. This is the only way for a machine to require a flush before a send.
+//! 3. After a crash, the machine is restarted by [`Machine::recover`] from the [`Machine::fold`] of
+//!    exactly the durable prefix, and I/O numbers start at 1 again.
 //! 4. Messages may be lost, delayed, reordered and duplicated.
-//! 5. Timers may fire at any time while they are armed. `now` is sampled after the input was
-//!    taken from its queue, and jitter is the driver's: a machine holds no randomness.
+//! 5. A timer may fire at any time while it is armed. `now` is read after the input was taken from
+//!    its queue. The driver adds the jitter, so a machine needs no randomness.
 //!
-//! In return a machine is *total*: every input is legal in every state. A message that no correct
-//! peer would send is dropped. One that contradicts durable or committed state causes
+//! In return, a machine is *total*: every input is legal in every state. A message that no correct
+//! peer would send is dropped. A message that contradicts durable or committed state causes
 //! [`Effect::Halt`]: the replica stops, and a model reports a violation.
 //!
 //! Source: none; compare `Ready` of etcd's raft and `IOId` of openraft.
@@ -26,26 +26,28 @@ use alloc::vec::Vec;
 
 /// One participant of one protocol, as a pure function of its inputs.
 pub trait Machine: Sized {
-    /// What never changes while the machine runs: who it is, limits, options.
+    /// The settings that are fixed while the machine runs: its id, limits and options.
     type Config;
     /// The messages between peers.
     type Message;
     /// A client request.
     type Request;
-    /// How a request may end, unless its answer comes out of the state machine.
+    /// The outcome of a request that the protocol answers itself, without the replicated state
+    /// machine.
     type Answer;
-    /// The names of its timers.
+    /// The names of the machine's timers.
     type Timer;
     /// One atomic I/O.
     type Write;
-    /// What a disk holds: the fold of all writes.
+    /// The contents of the disk, which are the result of folding all writes.
     type Durable: Default;
-    /// A host request: what the protocol needs beyond disk, network and timers.
+    /// A host request: work that the protocol needs from its driver beyond disk, network and
+    /// timers.
     type Ask;
     /// A host response.
     type Told;
 
-    /// Adds one write to what the disk holds.
+    /// Applies one write to the contents of the disk.
     fn fold(durable: &mut Self::Durable, write: &Self::Write);
 
     /// Starts, or restarts, a machine from what its disk holds.
@@ -56,13 +58,14 @@ pub trait Machine: Sized {
         effects: &mut Effects<Self>,
     ) -> Self;
 
-    /// Applies one input. Total and deterministic.
+    /// Applies one input. The function is total and deterministic.
     fn step(&mut self, now: Tick, input: Input<Self>, effects: &mut Effects<Self>);
 
-    /// Moves the origin of time to `now` and that of I/O numbers to `io`, both in the past.
+    /// Shifts all stored times and I/O numbers, so that time is counted from `now` and I/Os from
+    /// `io`. Neither may lie in the future.
     ///
-    /// The model checker calls it after each step, so that states that differ only in when they
-    /// were reached are equal. It commutes with [`Machine::step`].
+    /// The model checker calls this after each step, so that states that differ only in when they
+    /// were reached become equal. Rebasing commutes with [`Machine::step`].
     fn rebase(&mut self, now: Tick, io: IoNumber);
 }
 
@@ -71,10 +74,11 @@ pub trait Machine: Sized {
 pub struct Recovered<D> {
     /// The fold of every durable write, in order.
     pub durable: D,
-    /// Up to where the state machine's own storage has durably applied the log; 0 if it starts
-    /// empty.
+    /// The index up to which the state machine's own storage has durably applied the log, or 0 if
+    /// that storage is empty.
     pub checkpointed: LogIndex,
-    /// This participant has run before, but its disk is empty: it was wiped or replaced.
+    /// Whether this participant has run before but its disk is empty, because the disk was wiped or
+    /// replaced.
     pub wiped: bool,
 }
 
@@ -91,20 +95,20 @@ pub struct Recovered<D> {
     ))
 )]
 pub enum Input<M: Machine> {
-    /// An armed timer fired, and is disarmed by that.
+    /// An armed timer has fired. Firing disarms it.
     Timer(M::Timer),
     /// A peer's message arrived.
     Receive {
         /// The sender, as far as the transport knows.
         from: ReplicaId,
-        /// What it says.
+        /// The message.
         message: M::Message,
     },
-    /// The host asks for something.
+    /// A client request arrived.
     Request {
-        /// Identifies the request in its single answer.
+        /// The id that the request's single answer will carry.
         id: RequestId,
-        /// What is asked.
+        /// The request.
         request: M::Request,
     },
     /// Every I/O up to and including this one is durable.
@@ -116,49 +120,49 @@ pub enum Input<M: Machine> {
 /// An output of a machine, which its driver carries out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Effect<M: Machine> {
-    /// Start making this durable; report it by [`Input::Persisted`].
+    /// Start a disk write, and report [`Input::Persisted`] once it is durable.
     Write {
-        /// Its number: one more than that of the write before.
+        /// The number of the I/O, which is one more than that of the previous write.
         io: IoNumber,
         /// What to write.
         write: M::Write,
     },
-    /// Hand this to the network, once `after` is durable.
+    /// Send a message, once `after` is durable.
     Send {
         /// The receiver.
         to: ReplicaId,
-        /// What to say.
+        /// The message.
         message: M::Message,
         /// The I/O to wait for.
         after: IoNumber,
     },
     /// Answer a request, once `after` is durable.
     Answer {
-        /// Which request.
+        /// The request to answer.
         id: RequestId,
-        /// How it ended.
+        /// The request's outcome.
         answer: M::Answer,
         /// The I/O to wait for.
         after: IoNumber,
     },
-    /// Fire this timer once, `delay` plus a random share of `jitter` from now. Replaces an
+    /// Fire a timer once, after `delay` plus a random fraction of `jitter`. This replaces any
     /// earlier setting of the same timer.
     Arm {
-        /// Which timer.
+        /// The timer to arm.
         timer: M::Timer,
         /// The least time to wait, in ticks.
         delay: Tick,
         /// The upper bound of the random addition, in ticks.
         jitter: Tick,
     },
-    /// Forget a timer.
+    /// Cancel a timer.
     Disarm {
-        /// Which timer.
+        /// The timer to cancel.
         timer: M::Timer,
     },
     /// A host request.
     Ask(M::Ask),
-    /// An invariant is broken: this replica must not go on. Nothing follows.
+    /// An invariant was violated, and this replica must stop. No further effects follow.
     Halt {
         /// The invariant, by name.
         invariant: &'static str,
@@ -167,16 +171,17 @@ pub enum Effect<M: Machine> {
 
 /// The effects of one step, in the order in which they are to be carried out.
 ///
-/// A driver keeps one and drains it after each step, so that a step allocates nothing in the
-/// steady state.
+/// A driver reuses one value and drains it after each step, so that steps in the steady state do
+/// not allocate.
 pub struct Effects<M: Machine> {
     list: Vec<Effect<M>>,
-    /// Empty writes whose memory the machine may use again. They are no part of its state.
+    /// Empty writes whose allocations the machine may reuse. They are not part of the machine's
+    /// state.
     pub(crate) spare: Vec<M::Write>,
 }
 
 impl<M: Machine> Effects<M> {
-    /// No effects yet.
+    /// Creates an empty list of effects.
     #[must_use]
     pub const fn new() -> Self {
         Self { list: Vec::new(), spare: Vec::new() }
@@ -212,15 +217,16 @@ impl<M: Machine> Default for Effects<M> {
 
 /// The replicated state machine: it applies committed commands in order.
 ///
-/// Deterministic: equal commands in equal order give equal answers on every replica. No clock,
-/// no randomness, no I/O whose outcome may differ.
+/// An implementation must be deterministic: the same commands in the same order give the same
+/// answers on every replica. It must not use a clock, randomness, or any I/O whose outcome may
+/// differ between replicas.
 pub trait StateMachine {
-    /// What the log carries.
+    /// A command, as stored in the log.
     type Command;
     /// The result of one command, which the leader returns to the client.
     type Answer;
 
-    /// Applies the command at `index`. Indexes come in order; one at or below the last that was
-    /// applied is a repetition after a restart and has no effect.
+    /// Applies the command at `index`. Indexes arrive in order. An index at or below the last
+    /// applied one is a replay after a restart, and must have no effect.
     fn apply(&mut self, index: LogIndex, command: &Self::Command) -> Self::Answer;
 }

@@ -1,7 +1,7 @@
 //! Raft's quorums, and sets of replicas.
 //!
-//! [`Quorum::size`] is the one definition of how many voters elect a leader and how many commit an
-//! entry. The protocol, its invariants, the server, the models and the proof's mapping all ask it.
+//! [`Quorum::size`] is the only definition of how many voters elect a leader and how many commit an
+//! entry. The protocol, its invariants, the server, the models and the proof's mapping all use it.
 //!
 //! Source: Gifford 1979; Ongaro & Ousterhout 2014, section 5. Differences from the source: the two
 //! quorums are named separately, as in Howard, Malkhi & Spiegelman 2016 (Flexible Paxos).
@@ -25,13 +25,13 @@ use crate::ids::ReplicaId;
 pub enum Quorum {
     /// The voters that elect a leader, or grant a pre-vote.
     Election,
-    /// The voters that commit an entry. No leader can be elected without one of them, so the same
-    /// quorum confirms a read, grants a lease and satisfies check-quorum.
+    /// The voters that commit an entry. No leader can be elected without at least one of them, so
+    /// the same quorum also confirms a read, grants a lease and satisfies check-quorum.
     Commit,
 }
 
 impl Quorum {
-    /// How many of a group's `voters` form this quorum. `voters` is at least 1.
+    /// Returns the size of this quorum in a group of `voters` voters, which must be at least 1.
     ///
     /// The result must satisfy `QUORUM-1`. `docs/guide/changing-a-protocol.md` shows how to try other sizes.
     #[must_use]
@@ -47,7 +47,8 @@ impl Quorum {
         voters > 0 && count >= self.size(voters)
     }
 
-    /// Whether `replicas` include this quorum of `voters`. A replica that is no voter does not count.
+    /// Returns whether `replicas` include this quorum of `voters`. A replica that is not a voter
+    /// does not count.
     #[must_use]
     pub fn is_met(self, replicas: ReplicaSet, voters: ReplicaSet) -> bool {
         self.is_met_by_count(replicas.and(voters).size() as usize, voters.size() as usize)
@@ -66,8 +67,9 @@ impl Quorum {
         Self::Election.is_met(replicas, voters) && Self::Commit.is_met(replicas, voters)
     }
 
-    /// The largest value that this quorum of `voters` has reached, given each voter's value. Returns
-    /// `T::default()` if there are too few voters for a quorum.
+    /// Returns the largest value that a quorum of `voters` has reached, where `value` gives each
+    /// voter's value. For example, given each voter's last durable index, this is the last index
+    /// that a quorum holds. Returns `T::default()` if there are too few voters for a quorum.
     pub fn reached<T: Ord + Copy + Default>(
         self,
         voters: ReplicaSet,
@@ -99,7 +101,7 @@ impl ReplicaSet {
         (0..size).map(ReplicaId).collect()
     }
 
-    /// This set and `id`.
+    /// Returns this set with `id` added.
     ///
     /// # Panics
     ///
@@ -110,7 +112,7 @@ impl ReplicaSet {
         Self(self.0 | 1 << id.0)
     }
 
-    /// This set without `id`.
+    /// Returns this set with `id` removed.
     #[must_use]
     pub fn without(self, id: ReplicaId) -> Self {
         if id.0 < Self::IDS { Self(self.0 & !(1 << id.0)) } else { self }
@@ -122,7 +124,8 @@ impl ReplicaSet {
         Self(self.0 & other.0)
     }
 
-    /// Whether `id` is a member. Any id may be asked for.
+    /// Returns whether `id` is in the set. An id that is out of range is allowed, and is never in
+    /// the set.
     #[must_use]
     pub fn contains(self, id: ReplicaId) -> bool {
         id.0 < Self::IDS && self.0 & 1 << id.0 != 0
@@ -144,14 +147,14 @@ impl ReplicaSet {
         })
     }
 
-    /// Smallest number of members such that any two subsets of that size share one. Raft asks
-    /// [`Quorum`] instead.
+    /// Returns the size of a majority of this set, so that any two subsets of that size intersect.
+    /// Raft uses [`Quorum`] instead.
     #[must_use]
     pub fn majority(self) -> u32 {
         self.size() / 2 + 1
     }
 
-    /// Whether those of `of` who are also members here are a majority of `of`.
+    /// Returns whether this set contains a majority of the set `of`.
     #[must_use]
     pub fn is_majority_of(self, of: Self) -> bool {
         Self(self.0 & of.0).size() >= of.majority()
@@ -166,7 +169,7 @@ impl FromIterator<ReplicaId> for ReplicaSet {
 
 /// The largest value that a majority of `members` has reached, given each member's value.
 ///
-/// The empty set has reached nothing: `T::default()`.
+/// Returns `T::default()` for the empty set.
 pub fn reached_by_majority<T: Ord + Copy + Default>(
     members: ReplicaSet,
     value: impl Fn(ReplicaId) -> T,
@@ -188,7 +191,7 @@ fn reached_by<T: Ord + Copy + Default>(
     }
     let reached = &mut all[..size];
     reached.sort_unstable();
-    // So many members are at this position or after it, and none of those has a lower value.
+    // In sorted order, the last `needed` members all have at least the value at this position.
     size.checked_sub(needed).and_then(|at| reached.get(at)).copied().unwrap_or_default()
 }
 
@@ -203,7 +206,8 @@ mod tests {
         }
     }
 
-    /// `QUORUM-1`: two quorums meet if together they are larger than the union of their voters.
+    /// `QUORUM-1`: two quorums intersect if their sizes add up to more than the size of the union
+    /// of their configurations.
     #[test]
     fn an_election_quorum_meets_every_quorum_of_an_adjacent_configuration() {
         let sizes = 1..=usize::from(ReplicaSet::IDS);
@@ -264,7 +268,8 @@ mod tests {
     }
 
     proptest::proptest! {
-        /// Against a dumb twin: of all values that a majority has reached, the largest.
+        /// Compares the result with a naive reference, which takes the largest of all values that a
+        /// majority has reached.
         #[test]
         fn a_majority_has_reached_it_and_nothing_larger(values in proptest::collection::vec(0_u8..5, 1..9)) {
             let size = u8::try_from(values.len()).unwrap();

@@ -1,12 +1,16 @@
-//! Resending a command of unknown outcome so that it takes effect once, also if its key moves meanwhile.
+//! Exactly-once retries: a command with an unknown outcome is resent so that it takes effect only
+//! once, even if its key moves to another group in the meantime.
 //!
-//! A router numbers the commands of a session and has one outstanding. Each group keeps [`Sessions`] in its
-//! applied state and consults them *before* it checks that it owns the key. A router's [`Delivery`] resends
-//! to the same group until that group answers, so sessions need not move with their keys.
+//! A router numbers the commands of a session, and has at most one of them outstanding. Each group
+//! keeps [`Sessions`] in its applied state, and consults them *before* it checks that it owns the
+//! key. A router's [`Delivery`] resends to the same group until that group answers, so sessions
+//! need not move with their keys.
 //!
-//! Unlike in [`crate::group::session`], no log entry opens a session: a router talks to thousands of groups
-//! and cannot afford a round for each. A full group forgets the session with the lowest number and raises
-//! its *floor* to that number. It refuses unknown sessions at or below the floor.
+//! Unlike in [`crate::group::session`], a session is not opened by a log entry, because a router
+//! talks to thousands of groups and cannot afford a round trip to each. When a group's session
+//! table is full, the group evicts the session with the lowest command number and raises its
+//! *floor* to that number. It then refuses any command of an unknown session whose number is at or
+//! below the floor.
 //!
 //! * `RESEND-1` no command is executed twice, in one group or in two.
 //! * `RESEND-2` a router that reports an answer reports that of its own command.
@@ -16,7 +20,8 @@
 
 use alloc::collections::BTreeMap;
 
-/// The last command of each session in one group. `A` is its answer, or says where that is stored.
+/// The session table of one group, with the last command of each session. `A` is that command's
+/// answer, or says where the answer is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Sessions<A> {
     last: BTreeMap<u128, (u64, A)>,
@@ -28,22 +33,24 @@ pub struct Sessions<A> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict<'a, A> {
-    /// Evaluate it, then call [`Sessions::record`], whatever the answer is.
+    /// The command is new. Evaluate it, then call [`Sessions::record`], whatever the answer is.
     Execute,
-    /// It was evaluated, with this answer.
+    /// The command was already evaluated, with this answer.
     Repeat(&'a A),
-    /// It may have been evaluated. The session's next command needs a number above this one.
+    /// The command may or may not have been evaluated before, and is refused. The session's next
+    /// command needs a number above this one.
     Expired(u64),
 }
 
 impl<A> Sessions<A> {
-    /// No sessions, and room for `capacity` of them. `floor` is 0, or what was stored.
+    /// Creates an empty table with room for `capacity` sessions. `floor` is the stored floor, or 0
+    /// for a new group.
     #[must_use]
     pub fn new(capacity: usize, floor: u64) -> Self {
         Self { last: BTreeMap::new(), floor, capacity }
     }
 
-    /// What to do with the command `sequence` of a session.
+    /// Decides what to do with command number `sequence` of a session.
     #[must_use]
     pub fn judge(&self, session: u128, sequence: u64) -> Verdict<'_, A> {
         match self.last.get(&session) {
@@ -60,7 +67,8 @@ impl<A> Sessions<A> {
         self.last.get(&session).map(|(_, answer)| answer)
     }
 
-    /// The session that recording a command of `session` would forget, and the floor after that.
+    /// Returns the session that recording a command of `session` would evict, and the floor after
+    /// that. Returns `None` if no eviction is needed.
     #[must_use]
     pub fn displaced_by(&self, session: u128) -> Option<(u128, u64)> {
         if self.last.len() < self.capacity || self.last.contains_key(&session) {
@@ -81,13 +89,13 @@ impl<A> Sessions<A> {
     }
 }
 
-/// How one attempt to send a command ended, other than with the command's result.
+/// The ways in which one attempt to send a command can fail to return the command's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Failure {
     /// No answer came. The group may execute this copy at any time.
     Unknown,
-    /// This copy reached no log, for a reason that will pass.
+    /// This copy did not reach any log, for a temporary reason.
     Unavailable,
     /// This copy reached no log, because the client must slow down.
     Overloaded,
@@ -103,26 +111,28 @@ pub enum Failure {
 pub enum Next {
     /// Send the same command to the same group.
     Resend,
-    /// Send it under a new number, to the group that the map names now.
+    /// Send the command under a new number, to the group that the map names now.
     Reroute,
     /// Give up. [`Delivery::is_unknown`] says what is returned to the client.
     Fail,
 }
 
-/// The attempts to have one group answer one command. An answer ends it, even if that is a redirect.
+/// The state of the attempts to get one group to answer one command. Any answer ends the delivery,
+/// even a redirect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Delivery {
     is_unknown: bool,
 }
 
 impl Delivery {
-    /// Whether some copy may have had an effect, or may yet have one.
+    /// Returns whether some copy of the command may have taken effect, or may still do so.
     #[must_use]
     pub fn is_unknown(self) -> bool {
         self.is_unknown
     }
 
-    /// What to do after a failed attempt. The router may give up instead at any time.
+    /// Records a failed attempt, and returns what to do next. The router may give up instead at any
+    /// time.
     pub fn after(&mut self, failure: Failure) -> Next {
         self.is_unknown |= failure == Failure::Unknown;
         match failure {

@@ -1,14 +1,18 @@
-//! Session tokens: what a client has written and seen, so that its eventual reads never go back in time.
+//! Session tokens, which record what a client has written and read, so that its eventual reads
+//! never go back in time.
 //!
-//! A replica answers a read together with its [`Position`]. The router accepts the answer if the client's token
-//! [allows](SessionToken::allows) that position, and otherwise reads at the leader, which has everything. The client
-//! gets a token that includes the position of the answer.
+//! A replica returns its [`Position`] with the answer to a read. The router accepts the answer if
+//! the client's token [allows](SessionToken::allows) that position. Otherwise it reads at the
+//! leader, which is always up to date. The client gets back a token that includes the position of
+//! the answer.
 //!
-//! The states of one key are ordered by the epoch of its owner, and within an epoch by that owner's log index. The
-//! ranges of any two partitions are nested or disjoint, so a token needs only the latest of overlapping positions.
+//! The states of one key are ordered by the epoch of its owner, and within an epoch by that owner's
+//! log index. The ranges of any two partitions are nested or disjoint, so of several overlapping
+//! positions a token needs only the latest.
 //!
-//! A token has room for few positions. When it drops one, it marks the table as *untracked*. A range of such a table
-//! that has no position in the token is then read at the leader, which gives it one again.
+//! A token has room for only a few positions. When it drops one, it marks that position's table as
+//! *untracked*. If the token has no position for a range of an untracked table, that range is read
+//! at the leader, whose answer provides a new position.
 //!
 //! * `TOKEN-1` a read sees the session's writes and whatever the session has read, or something later.
 //! * `TOKEN-2` a replica that has caught up serves a tracked table without the leader.
@@ -20,21 +24,23 @@ use crate::ids::LogIndex;
 use crate::keyspace::{Descriptor, Epoch};
 use alloc::vec::Vec;
 
-/// How many positions the server's tokens hold.
+/// The maximum number of positions in the server's tokens.
 pub const POSITIONS_MAX: usize = 24;
 
-/// How far a replica has come with its part of a table.
+/// The state of one replica of a table's partition: which range it owns, and how far it has applied
+/// its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Position {
     /// A hash of the table's name.
     pub table: u64,
-    /// Tells the table from earlier and later ones of its name. Incarnations have no order.
+    /// The number that distinguishes the table from earlier and later tables with the same name.
+    /// Incarnations are not ordered.
     pub incarnation: u64,
-    /// What the replica owns.
+    /// The range that the replica owns, with its epoch.
     pub owned: Descriptor,
-    /// The last entry that it has applied.
+    /// The last entry that the replica has applied.
     pub applied: LogIndex,
 }
 
@@ -58,12 +64,14 @@ impl Position {
     }
 }
 
-/// A lower bound on the state of every key. The default is that of a new session.
+/// A lower bound on the state of every key that a client may be shown. The default value is the
+/// token of a new session.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionToken {
-    /// The one that was confirmed longest ago comes first.
+    /// The positions, with the least recently confirmed one first.
     positions: Vec<Position>,
-    /// Tables share these bits by their hashes.
+    /// A bit set of the untracked tables. Each table is hashed to one bit, so several tables may
+    /// share a bit.
     untracked: u64,
 }
 
@@ -81,7 +89,7 @@ impl SessionToken {
         Self { positions, untracked }
     }
 
-    /// The arguments of [`Self::from_parts`].
+    /// Returns the positions and the bits of untracked tables, as [`Self::from_parts`] takes them.
     #[must_use]
     pub fn parts(&self) -> (&[Position], u64) {
         (&self.positions, self.untracked)
@@ -93,8 +101,9 @@ impl SessionToken {
         Self { positions: Vec::new(), untracked: bit(table) }
     }
 
-    /// Converts between the form in which a router of this era uses the token, and the form that clients hold.
-    /// A position from another era then looks like that of an earlier table of its name, so the leader answers.
+    /// Converts a token from the form that clients hold to the form that a router of `era` uses, or
+    /// back. A position from another era then looks like that of a different table with the same
+    /// name, so the read goes to the leader.
     #[must_use]
     pub fn in_era(mut self, era: Era) -> Self {
         for position in &mut self.positions {
@@ -103,13 +112,15 @@ impl SessionToken {
         self
     }
 
-    /// Whether no position of this table is allowed.
+    /// Returns whether every read of this table must go to the leader, because the table is
+    /// untracked and the token has no position for it.
     #[must_use]
     pub fn needs_leader(&self, table: u64) -> bool {
         self.is_untracked(table) && self.positions.iter().all(|it| it.table != table)
     }
 
-    /// Whether a replica at this position has all that the token stands for, as far as it owns the keys.
+    /// Returns whether a replica at this position is at least as up to date as the token requires,
+    /// for the keys that the replica owns.
     #[must_use]
     pub fn allows(&self, position: &Position) -> bool {
         let overlapping = || self.positions.iter().filter(|it| it.overlaps(position));
@@ -119,7 +130,8 @@ impl SessionToken {
             && !self.positions.iter().any(|it| it.is_of_namesake(position))
     }
 
-    /// Adds all that another token stands for, in at most `capacity` positions. Neither token need be the later one.
+    /// Merges another token into this one, keeping at most `capacity` positions. The two tokens may
+    /// be in any order, or concurrent.
     pub fn join(&mut self, other: &Self, capacity: usize) {
         let is_disputed = |it: &&Position| self.positions.iter().any(|own| own.is_of_namesake(it));
         let disputed =
@@ -131,8 +143,9 @@ impl SessionToken {
         self.shrink(capacity);
     }
 
-    /// Adds what a request has seen that was sent with this token. This token must allow each of those positions, or
-    /// a leader must have reported it during the request.
+    /// Adds the positions in `seen`, which were returned to a request that was sent with this
+    /// token. Each of them must either be allowed by this token, or have been reported by a leader
+    /// during the request.
     pub fn advance(&mut self, seen: &Self, capacity: usize) {
         let is_outdated = |old: &Position| {
             let replaces = |new: &Position| new.overlaps(old) || new.is_of_namesake(old);

@@ -10,13 +10,14 @@
 //! recovery                       Decide (proposes abort) -> Finish what it knows -> Forget, if it knows all
 //! ```
 //!
-//! The coordinator stores nothing. A node that finds an old lock or record runs [`Coordinator::recover`]. No
-//! transaction waits for a lock while holding one, so there are no deadlocks.
+//! The coordinator keeps no durable state. A node that finds an old lock or commit record runs
+//! [`Coordinator::recover`]. No transaction waits for a lock while holding one, so there are no
+//! deadlocks.
 //!
 //! The driver guarantees that a group evaluates each prepare, and the coordinator's decision, at most once.
 //! Any step may be lost or delayed.
 //!
-//! A commit of two parts, of which the second is in another group:
+//! This example commits a transaction with two parts, which are in different groups:
 //!
 //! ```
 //! use ringleader_core::transaction::{Coordinator, Decision::Commit, Parts, Step};
@@ -38,20 +39,23 @@
 //! * `TXN-1` atomicity: all parts of a transaction are finished with the same decision.
 //! * `TXN-2` isolation: transactions, writes and strong reads are strictly serializable.
 //! * `TXN-3` recovery can always release every lock and record, without the coordinator.
-//! * `TXN-4` if coordinators and recovery keep taking steps, every lock and record is released in the end.
+//! * `TXN-4` if coordinators and recovery keep taking steps, every lock and record is eventually
+//!   released.
 //!
-//! Source: Idziorek et al., "Distributed Transactions at Scale in Amazon `DynamoDB`", USENIX ATC 2023.
-//! Differences from the source: there is no ledger, because the primary's group holds the decision as in
-//! Percolator (OSDI 2010); and conflicts are decided by locks alone, so no clock affects the order.
+//! Source: Idziorek et al., "Distributed Transactions at Scale in Amazon `DynamoDB`", USENIX
+//! ATC 2023. There are two differences from the source. There is no separate transaction ledger,
+//! because the primary's group holds the decision, as in Percolator (OSDI 2010). And conflicts are
+//! decided by locks alone, so no clock affects the order.
 
-/// Names one attempt of a transaction.
+/// The id of one attempt of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct TransactionId {
-    /// Roughly the time at which it began. It must be above the floor of the primary's group.
+    /// A number that is roughly the time at which the attempt began. It must be above the floor of
+    /// the primary's group.
     pub number: u64,
-    /// Random.
+    /// A random number that distinguishes attempts with the same `number`.
     pub nonce: u64,
 }
 
@@ -78,9 +82,9 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
-    /// It writes or prepares the item.
+    /// The request writes or prepares the item.
     Write,
-    /// It reads the item, and must see every committed transaction.
+    /// The request reads the item, and must see every committed transaction.
     StrongRead,
 }
 
@@ -89,9 +93,9 @@ pub enum Access {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Lock {
-    /// The holder.
+    /// The transaction that holds the lock.
     pub transaction: TransactionId,
-    /// False for a part that only checks a condition.
+    /// Whether the part writes the item. It is false for a part that only checks a condition.
     pub writes: bool,
 }
 
@@ -102,8 +106,8 @@ impl Lock {
         Self { transaction, writes }
     }
 
-    /// Whether the lock refuses an access. A prepared write may be committed already, and visible in another
-    /// group, so a strong read must not return the old item.
+    /// Returns whether the lock blocks an access. A prepared write blocks strong reads too, because
+    /// its transaction may already be committed and visible in another group.
     #[must_use]
     pub fn blocks(self, access: Access) -> bool {
         match access {
@@ -112,15 +116,19 @@ impl Lock {
         }
     }
 
-    /// Whether finishing this transaction releases the lock. A late step must not touch a later lock.
+    /// Returns whether `transaction` holds this lock, and so may release it. A late step of an
+    /// earlier transaction must not release a later lock.
     #[must_use]
     pub fn is_held_by(self, transaction: TransactionId) -> bool {
         self.transaction == transaction
     }
 }
 
-/// The highest number of a transaction that a group has aborted before its primary was prepared. It stands for
-/// abort records, which could never be deleted. Both halves of a split keep it.
+/// The abort floor of a group: the highest number of any transaction that the group has aborted
+/// without holding its primary's lock.
+///
+/// The primary of a transaction at or below the floor cannot be prepared. The floor takes the place
+/// of individual abort records, which could never be deleted. Both halves of a split inherit it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Floor(pub u64);
@@ -132,9 +140,12 @@ impl Floor {
         transaction.number > self.0
     }
 
-    /// Decides a transaction in its primary's group, and returns the group's new floor too. `lock` is the lock
-    /// on the primary's item, and `is_committed` says whether the group has a commit record. The group must
-    /// finish the primary in the same log entry, and store a commit record for a commit.
+    /// Decides a transaction in its primary's group, and returns the decision and the group's new
+    /// floor. `lock` is the lock on the primary's item, and `is_committed` says whether the group
+    /// has a commit record for the transaction.
+    ///
+    /// The group must finish the primary in the same log entry and, for a commit, store a commit
+    /// record.
     #[must_use]
     pub fn decide(
         self,
@@ -149,7 +160,7 @@ impl Floor {
         if lock.is_some_and(|lock| lock.is_held_by(transaction)) {
             return (proposal, self);
         }
-        // The primary's prepare may still be on its way.
+        // The primary's prepare may still be in flight, so raise the floor to make it fail.
         let floor = self.max(Self(transaction.number));
         debug_assert!(!floor.admits(transaction), "TXN-1: an aborted transaction can be prepared");
         (Decision::Abort, floor)
@@ -182,7 +193,7 @@ impl Parts {
 }
 
 impl FromIterator<usize> for Parts {
-    /// Positions from [`Parts::MAX`] on are left out.
+    /// Collects positions into a set, ignoring those at or above [`Parts::MAX`].
     fn from_iter<I: IntoIterator<Item = usize>>(parts: I) -> Self {
         Self(
             parts.into_iter().filter(|&part| part < Self::MAX).fold(0, |set, part| set | 1 << part),
@@ -190,7 +201,7 @@ impl FromIterator<usize> for Parts {
     }
 }
 
-/// What a coordinator needs next. The driver sends it to the groups that own the parts.
+/// A coordinator's next step. The driver sends it to the groups that own the parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Step {
@@ -209,9 +220,9 @@ pub enum Step {
 /// The volatile state of the coordinator of one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Coordinator {
-    /// The parts that it knows.
+    /// The parts that the coordinator knows about.
     parts: Parts,
-    /// Whether those are all.
+    /// Whether `parts` includes every part of the transaction.
     knows_all: bool,
     /// Whether a prepare has failed, or has an unknown outcome.
     has_failed: bool,
@@ -220,7 +231,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// The coordinator of a new transaction with so many parts.
+    /// Creates the coordinator of a new transaction with `count` parts.
     #[must_use]
     pub fn begin(count: usize) -> Self {
         let parts = (0..count).collect();
@@ -233,20 +244,21 @@ impl Coordinator {
         }
     }
 
-    /// Takes over a transaction of which it knows so many parts, beginning with the primary. `knows_all` is true
-    /// if they come from a commit record, and false if they come from locks.
+    /// Creates a coordinator that recovers an abandoned transaction, of which `count` parts are
+    /// known, beginning with the primary. `knows_all` is true if the parts come from a commit
+    /// record, and false if they come from locks.
     #[must_use]
     pub fn recover(count: usize, knows_all: bool) -> Self {
         Self { knows_all, step: Step::Decide(Decision::Abort), ..Self::begin(count) }
     }
 
-    /// The parts that it knows.
+    /// Returns the parts that the coordinator knows about.
     #[must_use]
     pub fn parts(&self) -> Parts {
         self.parts
     }
 
-    /// What it needs next.
+    /// Returns the coordinator's next step.
     #[must_use]
     pub fn step(&self) -> Step {
         self.step
@@ -258,7 +270,8 @@ impl Coordinator {
         self.decision
     }
 
-    /// A group has answered a prepare of these parts. `holds` is false if it refused, or if the outcome is unknown.
+    /// Records a group's answer to the prepare of these parts. `holds` is false if the group
+    /// refused, or if the outcome is unknown.
     pub fn prepared(&mut self, parts: Parts, holds: bool) {
         let Step::Prepare(waiting) = self.step else { return };
         self.has_failed |= !holds;
@@ -266,7 +279,8 @@ impl Coordinator {
         if waiting != Parts::default() {
             self.step = Step::Prepare(waiting);
         } else if self.has_failed {
-            // Only this coordinator proposes a commit, so this needs no log entry.
+            // Only this coordinator could propose a commit, so it can abort without a log entry in
+            // the primary's group.
             self.finish(self.parts, Decision::Abort);
         } else {
             self.step = Step::Decide(Decision::Commit);
@@ -274,14 +288,15 @@ impl Coordinator {
         self.assert_valid();
     }
 
-    /// The primary's group has decided, and has finished these parts.
+    /// Records the decision of the primary's group, and the parts that this group has already
+    /// finished.
     pub fn decided(&mut self, decision: Decision, finished: Parts) {
         if let Step::Decide(_) = self.step {
             self.finish(self.parts.without(finished), decision);
         }
     }
 
-    /// A group has finished these parts.
+    /// Records that a group has finished these parts.
     pub fn finished(&mut self, parts: Parts) {
         if let Step::Finish(waiting, decision) = self.step {
             self.finish(waiting.without(parts), decision);
@@ -324,15 +339,18 @@ pub fn confirms_read(read_at: u64, written_at: u64) -> bool {
     written_at <= read_at
 }
 
-/// How a read transaction validates the stored items that it has read. It takes no locks and waits for none.
+/// The steps with which a read transaction validates the items that it has read. It takes no locks
+/// and waits for none.
 ///
-/// A valid read takes effect at the moment between reading the last item and checking the first. A transaction
-/// that had committed by then has either written an item since it was read, or still holds its lock and has a
+/// A valid read takes effect at a moment between reading the last item and checking the first. A
+/// transaction that had committed by then and is missing from the read is always detected: either
+/// it has written an item since that item was read, or it still holds the item's lock and has a
 /// commit record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Validation {
-    /// Check every item for a write and for a prepared write, and report by [`Validation::checked`].
+    /// Check whether any item was written since it was read or has a prepared write, and report by
+    /// [`Validation::checked`].
     #[default]
     Check,
     /// Ask the primary of each prepared write for a commit record, and report by [`Validation::asked`].

@@ -22,7 +22,7 @@ use crate::leaderless::Tally;
 use crate::quorum::ReplicaSet;
 use alloc::vec::Vec;
 
-/// How far past the owners a sloppy quorum looks for fallback nodes.
+/// The number of nodes along the ring that a sloppy quorum searches for fallback nodes.
 const FALLBACKS_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,42 +36,44 @@ enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Target {
     node: NodeId,
-    /// The owner in whose place it is asked, if it is a fallback node.
+    /// For a fallback node, the owner that it stands in for.
     hint_for: Option<NodeId>,
-    /// Whether it counts in the current ring, and in the next.
+    /// Whether the node counts toward the quorum in the current ring, and in the next ring.
     rings: [bool; 2],
-    /// It has replied in this phase.
+    /// Whether the node has replied in this phase.
     replied: bool,
-    /// The digest of what it is known to hold.
+    /// The digest of the object that the node is known to hold.
     holds: Option<u64>,
 }
 
 /// An open request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Operation {
-    /// The number of the answer, until it is given.
+    /// The number that the answer will carry, or `None` once the request has been answered.
     number: Option<u64>,
     request: Request,
     conflicts: Conflicts,
     hints: bool,
-    /// A read that must leave its result on W replicas before it answers.
+    /// Whether this is a read that must store its result on W replicas before it answers.
     writes_back: bool,
     phase: Phase,
     /// Ticks since the request began.
     age: u32,
-    /// The owners that were asked to prepare.
+    /// The number of `Prepare` attempts so far.
     attempts: usize,
     targets: Vec<Target>,
-    /// Counts positions in `targets`, for each ring.
+    /// The replies counted for each ring. Nodes are identified by their position in `targets`.
     tallies: [Tally; 2],
     /// The join of what was fetched, or what is being stored.
     object: Object,
-    /// The highest floor among the replies.
+    /// The highest floor in the replies. A node's floor is the time of the latest tombstone that it
+    /// has collected.
     floor: u64,
     /// The dot of the new sibling.
     dot: Option<Dot>,
-    /// The object may know a dot that this node has issued and not yet synced. That dot must not leave before it is
-    /// durable, or a crash could reissue it.
+    /// Whether the object may include a dot that this node has issued but not yet synced. That dot
+    /// must not be sent before it is durable, because the node could otherwise issue it again after
+    /// a crash.
     awaits_disk: bool,
 }
 
@@ -82,7 +84,8 @@ impl Operation {
         self.phase = phase;
         self.tallies = [0, 1].map(|ring| {
             let is_used = self.targets.iter().any(|target| target.rings[ring]);
-            // A ring without owners has lost them all, and has nothing to say.
+            // A ring without targets is either absent or has lost all owners of the key, so it
+            // needs no replies.
             Tally::new(if is_used { needed } else { 0 }, ReplicaSet::default())
         });
         self.targets.iter_mut().for_each(|target| target.replied = false);
@@ -91,7 +94,8 @@ impl Operation {
     fn count(&mut self, position: usize) {
         self.targets[position].replied = true;
         let target = &self.targets[position];
-        // A fallback node shares its owner's vote, because a handoff leaves them one copy.
+        // A fallback node and its owner count as one vote, because after the handoff only one copy
+        // remains.
         let owner = self.targets.iter().position(|it| Some(it.node) == target.hint_for);
         let voter = ReplicaId(u8::try_from(owner.unwrap_or(position)).unwrap_or(0));
         for (tally, _) in self.tallies.iter_mut().zip(target.rings).filter(|it| it.1) {
@@ -145,7 +149,8 @@ impl Operation {
             context.0.join(&self.seen().0);
             object.clone_from(&self.object);
         } else {
-            // The client has not seen the other siblings, so its next write must not replace them.
+            // Leave the other siblings out of the context. The client has not seen them, so its
+            // next write must not replace them.
             for dot in self.object.siblings.keys().filter(|dot| Some(**dot) != self.dot) {
                 context.0.siblings.remove(dot);
                 context.0.clock.remove(*dot);
@@ -279,7 +284,7 @@ impl Peer {
         self.operations.insert(id, operation);
     }
 
-    /// In a sloppy quorum, adds a fallback node for each owner that `is_missing`.
+    /// In a sloppy quorum, adds a fallback node for each owner for which `is_missing` returns true.
     fn add_fallbacks(&self, operation: &mut Operation, is_missing: impl Fn(&Target) -> bool) {
         if !operation.request.quorums.sloppy {
             return;
@@ -289,7 +294,8 @@ impl Peer {
             missing.filter(|it| !operation.is_covered(it.node)).cloned().collect();
         let ring = self.layout.next.as_ref().unwrap_or(&self.layout.ring);
         let mut nodes = ring.preference_list(operation.request.key.slot, FALLBACKS_MAX);
-        // After a timeout suspicion is out of date, and only this node is sure to be reachable.
+        // After a timeout, try this node first: the failure detector is evidently out of date, and
+        // only this node is sure to be reachable.
         let own = if operation.age > 0 { 0 } else { nodes.len() };
         nodes.insert(own, self.config.node);
         for owner in missing {
@@ -310,8 +316,9 @@ impl Peer {
         if operation.phase != Phase::Prepare {
             return operation.send(id, |_| true, io);
         }
-        // One node at a time, because a dot that is never used leaves a gap in the key's clock. The
-        // order is: this node if it is an owner, reachable owners, fallback nodes, suspected owners.
+        // Ask one node at a time, because a dot that is never used leaves a gap in the key's clock.
+        // The order is: this node if it is an owner, reachable owners, fallback nodes, suspected
+        // owners.
         let is_late = operation.attempts > 1;
         let mut order: Vec<&Target> = operation.targets.iter().collect();
         order.sort_by_key(|it| {
@@ -335,7 +342,8 @@ impl Peer {
         }
     }
 
-    /// Applies a write to the object of one replica, starts to store the result, and returns it.
+    /// Applies a write to the object that one replica has returned, starts the store phase, and
+    /// returns the new object.
     pub(super) fn on_prepared(
         &mut self,
         id: u64,
@@ -420,7 +428,7 @@ impl Peer {
         }
     }
 
-    /// Sends the join of all replies so far to the owners that replied with less.
+    /// Sends the join of all replies so far to the owners whose reply was stale.
     fn read_repair(&mut self, id: u64, io: &mut Io) {
         let Some(operation) = self.operations.get_mut(&id) else { return };
         let digest = operation.object.digest();
@@ -455,7 +463,8 @@ impl Peer {
         }
     }
 
-    /// Keeps a hint for each owner that has not acknowledged a write and has no fallback that did.
+    /// Stores a local hint for each owner that has not acknowledged a write, unless a fallback node
+    /// has acknowledged it in the owner's place.
     fn leave_hints(&self, operation: &Operation, io: &mut Io) {
         if operation.phase != Phase::Store || !operation.hints {
             return;
@@ -495,7 +504,8 @@ impl Peer {
     pub(super) fn restart_operations(&mut self, io: &mut Io) {
         for (id, mut operation) in core::mem::take(&mut self.operations) {
             if self.is_given_up() {
-                // The node may have been paused, and the operation may carry a value that was deleted long ago.
+                // Do not restart the operation. The node may have been paused, and the operation
+                // may carry a value that was deleted long ago.
                 operation.time_out(io);
             } else if operation.number.is_some() {
                 operation.attempts = 0;
@@ -504,7 +514,7 @@ impl Peer {
         }
     }
 
-    /// Repeats the open phases for a node that dropped them because it had an older layout.
+    /// Resends the open phases to a node that dropped them because it had an older layout.
     pub(super) fn resend_to(&self, node: NodeId, io: &mut Io) {
         for (id, operation) in self.operations.iter().filter(|it| it.1.phase != Phase::Prepare) {
             operation.send(*id, |target| target.node == node, io);

@@ -1,8 +1,9 @@
 //! Push-pull gossip of heartbeats, and failure suspicion.
 //!
-//! Each round a node raises its own heartbeat and exchanges all heartbeats with one random peer. It
-//! suspects a peer whose heartbeat has not risen for some rounds. No clock crosses the network.
-//! Nodes are named by their position in the layout's list, which is the same within an epoch.
+//! In each round, a node increments its own heartbeat counter and exchanges all counters with one
+//! random peer. It suspects a peer whose counter has not increased for some rounds. No clock
+//! readings are exchanged. Nodes are identified by their position in the layout's node list, which
+//! is fixed within an epoch.
 //!
 //! Source: van Renesse, Minsky & Hayden, "A Gossip-Style Failure Detection Service", 1998.
 
@@ -10,19 +11,20 @@ use super::blob::pick;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// One node's view of who is alive.
+/// One node's view of which nodes are alive.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Gossip {
     /// This node's position, if it is in the list.
     own: Option<usize>,
     beats: Vec<u64>,
-    /// For each node, the rounds since its heartbeat last rose. Stops at `timeout`.
+    /// For each node, the number of rounds since its heartbeat last increased, capped at `timeout`.
     silent: Vec<u8>,
     timeout: u8,
 }
 
 impl Gossip {
-    /// The rounds within which news reaches all of `nodes` in 99 cases of 100: ceil(log2 N) + 4.
+    /// Returns the number of rounds within which an update reaches all of `nodes` with 99%
+    /// probability: ceil(log2 N) + 4.
     #[must_use]
     pub fn convergence_rounds(nodes: usize) -> u8 {
         u8::try_from(nodes.next_power_of_two().ilog2() + 4).unwrap_or(u8::MAX)
@@ -61,8 +63,8 @@ impl Gossip {
         &self.beats
     }
 
-    /// Takes the pointwise maximum. A node that restarted from 0 learns its old heartbeat this way,
-    /// and continues above it.
+    /// Merges a peer's heartbeats by taking the maximum for each node. This is also how a node that
+    /// restarted from 0 learns its old heartbeat, and continues above it.
     pub fn merge(&mut self, beats: &[u64]) {
         for ((known, silent), beat) in self.beats.iter_mut().zip(&mut self.silent).zip(beats) {
             if *beat > *known {

@@ -12,11 +12,12 @@ use crate::host::NodeId;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-/// The Merkle leaves that one step of a sweep examines, and the bytes after which it stops.
+/// The maximum number of Merkle leaves that one step of a sweep examines. The step also stops after
+/// moving `SWEEP_BYTES`.
 const SWEEP_LEAVES: usize = 2048;
 const SWEEP_BYTES: usize = 1 << 20;
 
-/// Hints on their way to their owner.
+/// A batch of hints in flight to their owner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Delivery {
     id: u64,
@@ -66,7 +67,8 @@ pub(super) fn after_hints_of(owner: NodeId) -> Option<Place> {
     Some((Area::Hints(NodeId(owner.0.checked_add(1)?)), Key::default()))
 }
 
-/// One batch of records from `start`, as long as they are in one area and `belongs` holds.
+/// Reads one batch of records, beginning at `start`. The batch ends early at the first record that
+/// is in another area or that `belongs` rejects.
 pub(super) fn batch(
     start: Bound<&Place>,
     belongs: impl Fn(&Place) -> bool,
@@ -85,7 +87,8 @@ pub(super) fn batch(
 }
 
 impl Peer {
-    /// Continues to look for replicas that this node does not own.
+    /// Continues the sweep for keys that this node stores but does not own, and turns them into
+    /// hints.
     pub(super) fn sweep(&mut self, io: &mut Io) -> Result<(), Pending> {
         let mut moved = 0;
         for _ in 0..SWEEP_LEAVES {
@@ -99,7 +102,7 @@ impl Peer {
                     |it: &Place| (it.0, it.1.table, it.1.slot) == (Area::Replicas, table, slot);
                 let records = batch(Bound::Included(&first), in_leaf, io)?;
                 for (place, record) in &records {
-                    // Half of the room is left for new writes.
+                    // Use only half of the hint space, and leave the rest for new writes.
                     let bytes = stored_size(&place.1, &record.object) * owners.len();
                     let room = (self.config.hint_bytes_max / 2).max(SWEEP_BYTES as u64);
                     let is_full = bytes > 0 && self.counters.hint_bytes > room;
@@ -170,7 +173,8 @@ impl Peer {
         };
         for (key, digest) in delivery.sent {
             let place = (Area::Hints(delivery.owner), key);
-            // A hint that grew meanwhile holds a write that the owner has not seen.
+            // Keep a hint that has changed since it was sent, because it holds a write that the
+            // owner has not seen.
             let hint = io.storage.get(&place)?.filter(|hint| hint.object.digest() == digest);
             self.replace(place, hint.as_ref(), None, io);
         }

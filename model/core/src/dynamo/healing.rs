@@ -1,11 +1,11 @@
 //! Ring changes while nodes are down, and the return of those nodes.
 //!
-//! An *absent* node leaves the ring like one that is drained. The transfer skips it if the other owners hold every
-//! acknowledged write. It stays in [`Layout::leaving`], which stops tombstone collection, so it may return with
-//! its data.
+//! An *absent* node, one that is down, leaves the ring like a node that is drained. The range
+//! transfer skips it if the other owners hold every acknowledged write. The node stays in
+//! [`Layout::leaving`], which stops tombstone collection, so it may safely return with its data.
 //!
-//! A node that was *given up* is not in the layout at all. It may hold values whose tombstones are gone, so it
-//! must delete everything before it enters the ring again.
+//! A node that was *given up* has been removed from the layout completely. It may hold values whose
+//! tombstones have been collected, so it must delete all its data before it rejoins the ring.
 
 use super::handoff::batch;
 use super::layout::{Layout, Progress};
@@ -17,11 +17,11 @@ use crate::host::NodeId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Bound;
 
-/// The batches of records that one step deletes.
+/// The maximum number of batches of records that one step deletes.
 const DISCARD_BATCHES: usize = 8;
 
-/// How many owners of a key a transfer may do without. Skipped owners may be running behind a network partition,
-/// so they must form neither a write quorum nor a read quorum.
+/// Returns how many owners of a key a transfer may skip. Skipped owners may still be running behind
+/// a network partition, so they must be too few to form a write quorum or a read quorum.
 fn tolerance(table: &Table) -> usize {
     usize::from(if table.guarantee(table.quorums()) == Guarantee::Eventual {
         table.n / 2
@@ -31,8 +31,9 @@ fn tolerance(table: &Table) -> usize {
 }
 
 impl Layout {
-    /// [`Layout::reconcile`] for a cluster in which some active or draining nodes are `absent`. A node outside the
-    /// layout enters it only if it reports that it is empty.
+    /// Returns the next layout like [`Layout::reconcile`], for a cluster in which some active or
+    /// draining nodes are `absent`. A node that is not in the layout is added only once it reports
+    /// that it holds no data.
     #[doc(hidden)]
     #[must_use]
     pub fn heal(
@@ -47,14 +48,14 @@ impl Layout {
         let mut owners = active.to_vec();
         owners.retain(|it| !absent.contains(&it.node));
         owners.retain(|it| nodes.contains(&it.node) || is_empty(it.node));
-        // If the ring cannot spare them all, the absent nodes leave first.
+        // If the ring cannot spare all departing nodes, the absent nodes leave first.
         let departing = [absent, draining].concat();
         let mut layout = self.reconcile(&owners, &departing).unwrap_or_else(|| self.successor());
         layout.choose_skipped(absent);
         (layout != self.successor()).then_some(layout)
     }
 
-    /// Whether a node is an owner in the current ring from which the transfer does not copy.
+    /// Returns whether `node` is an owner in the current ring that the transfer does not copy from.
     pub(super) fn skips(&self, node: NodeId) -> bool {
         self.leaving.contains(&node) && self.is_source(node)
     }
@@ -73,7 +74,8 @@ impl Layout {
         let mut needed = self.leaving.clone();
         needed.retain(|node| self.is_source(*node) && !skipped.contains(node));
         if !needed.is_empty() {
-            // The new owners must plan their pulls again.
+            // Some skipped nodes are needed as sources again, so the new owners must plan their
+            // pulls again.
             self.next_since = self.epoch;
             self.leaving.retain(|node| !needed.contains(node));
         }
@@ -86,16 +88,18 @@ impl Layout {
         self.survives(nodes, tolerance)
     }
 
-    /// Whether every key of these nodes has another owner.
+    /// Returns whether every key that these nodes own has at least one other owner.
     #[doc(hidden)]
     #[must_use]
     pub fn has_other_copies(&self, nodes: &[NodeId]) -> bool {
         self.survives(nodes, |table| table.n.into())
     }
 
-    /// Whether each range of these nodes keeps an owner, and misses at most `limit` owners.
+    /// Returns whether, without these nodes, each of their ranges keeps at least one owner and
+    /// lacks at most `limit` owners.
     fn survives(&self, nodes: &[NodeId], limit: fn(&Table) -> usize) -> bool {
-        // All writes of a table that is younger than the transfer went to both rings.
+        // A table that was created during the transfer needs no check, because all its writes went
+        // to both rings.
         let older = self.tables.iter().filter(|it| self.next.is_none() || it.id < self.next_since);
         let limits: BTreeSet<_> = older.map(|table| (table.n, limit(table))).collect();
         limits.into_iter().all(|(n, limit)| {
@@ -111,7 +115,8 @@ impl Layout {
 }
 
 impl Peer {
-    /// Whether this node holds keys although its layout does not list it.
+    /// Returns whether this node was given up: it still holds keys, but its layout does not list
+    /// it.
     #[doc(hidden)]
     #[must_use]
     pub fn is_given_up(&self) -> bool {
@@ -119,13 +124,15 @@ impl Peer {
         holds_keys && self.layout.epoch > 0 && !self.nodes.contains(&self.config.node)
     }
 
-    /// Deletes some records of a node that was given up. The actor counter stays, so no dot is issued twice.
+    /// Deletes some records on a node that was given up. The actor counter is kept, so that no dot
+    /// is issued twice.
     pub(super) fn discard(&mut self, io: &mut Io) -> Result<(), Pending> {
         for _ in 0..DISCARD_BATCHES {
             if !self.is_given_up() {
                 break;
             }
-            // The replicas come first, and their deletion empties the tombstone index.
+            // The scan reaches the replicas first, and deleting them also empties the tombstone
+            // index.
             let start = self.discarded.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let records = batch(start, |_| true, io)?;
             self.discarded = records.last().map(|(place, _)| place.clone());

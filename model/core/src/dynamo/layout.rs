@@ -1,8 +1,9 @@
 //! The layout: one epoch's tables and ring, and the steps from one ring to the next.
 //!
-//! The control plane stores the layout and replaces it by compare-and-set, so each epoch has one
-//! layout. A ring change takes two epochs. In the first, requests need a quorum in both rings while
-//! the new owners copy from the old ones. The second begins when every new owner has finished.
+//! The control plane stores the layout and replaces it by compare-and-set, so each epoch has
+//! exactly one layout. A ring change takes two epochs. In the first, requests need a quorum in both
+//! rings while the new owners copy from the old ones. The second epoch begins when every new owner
+//! has finished copying.
 
 use super::ring::{Member, Ring};
 use super::table::Table;
@@ -10,12 +11,13 @@ use crate::host::NodeId;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// What every node must agree on to serve a request.
+/// The tables and the ring, on which nodes must agree in order to serve a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Layout {
-    /// Rises with every change. 0 is the empty layout of a cluster that never had a table.
+    /// The epoch, which increases with every change. Epoch 0 is the empty layout of a cluster that
+    /// has never had a table.
     pub epoch: u64,
     /// The tables.
     pub tables: Vec<Table>,
@@ -27,21 +29,21 @@ pub struct Layout {
     pub next_since: u64,
     /// Members of `ring` whose data is gone. The transfer does not wait for them.
     pub lost: Vec<NodeId>,
-    /// Nodes that own nothing any more and are still handing off what they hold. During a transfer, also
-    /// the members of `ring` that are down and that it does not wait for.
+    /// The nodes that no longer own anything but are still handing off their data. During a
+    /// transfer, this also lists the members of `ring` that are down and that the transfer skips.
     pub leaving: Vec<NodeId>,
 }
 
-/// How far a node has come with a layout.
+/// A node's progress in adapting to a layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Progress {
-    /// The epoch of its layout.
+    /// The epoch of the node's layout.
     pub epoch: u64,
-    /// It has copied everything that it owns in the next ring.
+    /// Whether the node has copied everything that it owns in the next ring.
     pub transferred: bool,
-    /// It holds no hints, and no keys that it does not own.
+    /// Whether the node holds no hints, and no keys that it does not own.
     pub handed_off: bool,
 }
 
@@ -61,7 +63,7 @@ impl Layout {
         layout
     }
 
-    /// The next layout, without a table.
+    /// Returns the next layout, without the table `id`.
     #[must_use]
     pub fn without_table(&self, id: u64) -> Self {
         let mut layout = self.successor();
@@ -102,8 +104,8 @@ impl Layout {
         nodes
     }
 
-    /// Whether a node with this store may act as a replica. One that lost its data may not, until a
-    /// ring change has named its new store.
+    /// Returns whether a node with this store may act as a replica. A node that has lost its data
+    /// may not, until a ring change has recorded its new store.
     pub(super) fn admits(&self, node: NodeId, store: u64) -> bool {
         let old = self.ring.member(node).filter(|_| !self.lost.contains(&node));
         match self.next.as_ref().and_then(|ring| ring.member(node)).or(old) {
@@ -152,10 +154,11 @@ impl Layout {
         ranges
     }
 
-    /// The next layout if the node registry differs from the ring. `active` are the nodes that should
-    /// own data. A node that is neither active nor `draining` is gone for good, with its data.
+    /// Returns the next layout if the node registry differs from the ring. `active` lists the nodes
+    /// that should own data. A node that is neither active nor `draining` counts as permanently
+    /// lost, together with its data.
     ///
-    /// The ring never shrinks below the largest replication factor by draining.
+    /// Draining never shrinks the ring below the largest replication factor of any table.
     #[must_use]
     pub fn reconcile(&self, active: &[Member], draining: &[NodeId]) -> Option<Self> {
         let mut layout = self.successor();

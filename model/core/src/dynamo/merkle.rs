@@ -1,8 +1,8 @@
 //! The Merkle trees of all tables. A leaf is one slot of the ring, and a node has 16 children.
 //!
-//! A leaf is the sum of its keys' digests, so a write updates it without reading other keys. An
-//! inner node is the sum of those leaves beneath it that two replicas share, computed on demand,
-//! so one tree serves every peer and every ring.
+//! A leaf's hash is the sum of its keys' digests, so a write can update it without reading other
+//! keys. An inner node's hash is computed on demand, as the sum of those leaves beneath it that the
+//! two comparing replicas both own. So a single tree works for every peer and every ring.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -38,7 +38,7 @@ impl Span {
 pub(super) struct Trees(pub(super) BTreeMap<(u64, u16), u64>);
 
 impl Trees {
-    /// Replaces one key's digest in its leaf, and returns the leaf.
+    /// Replaces one key's digest in its leaf, and returns the leaf's new hash.
     pub(super) fn update(&mut self, leaf: (u64, u16), old: u64, new: u64) -> u64 {
         let hash = self.0.entry(leaf).or_default();
         *hash = hash.wrapping_sub(old).wrapping_add(new);
@@ -49,7 +49,8 @@ impl Trees {
         hash
     }
 
-    /// The hashes of the children of each span, over the slots in the sorted `ranges`.
+    /// Returns the hashes of the children of each span, counting only the slots in the sorted
+    /// `ranges`.
     pub(super) fn children(&self, table: u64, spans: &[Span], ranges: &[(u16, u16)]) -> Vec<u64> {
         let hash = |span: Span| {
             let last = u16::try_from(u32::from(span.first) + span.width() - 1).unwrap_or(u16::MAX);

@@ -15,13 +15,14 @@ use alloc::vec::Vec;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Action {
-    /// Reads it.
+    /// Reads the key.
     Get,
     /// Writes a whole value.
     Put(Blob),
     /// Writes some attributes, in a table that resolves conflicts per attribute.
     Update(Vec<(Blob, Blob)>),
-    /// Deletes what the context has seen or, without a context, what a read finds.
+    /// Deletes the versions that the context covers. Without a context, deletes the versions that a
+    /// read finds.
     Delete,
 }
 
@@ -31,11 +32,11 @@ pub enum Action {
 pub struct Request {
     /// The key.
     pub key: Key,
-    /// What to do.
+    /// The operation on the key.
     pub action: Action,
     /// R, W and whether the quorum is sloppy.
     pub quorums: Quorums,
-    /// For a write, what it replaces. For a read, the session token.
+    /// In a write, the versions that it replaces. In a read, the session token.
     pub context: Option<Context>,
 }
 
@@ -51,13 +52,13 @@ impl Request {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Answer {
-    /// What a read found. Empty for a write.
+    /// The object that a read found. It is empty for a write.
     pub object: Object,
-    /// What the client has seen now.
+    /// The versions that the client has now seen, to be passed with its next request.
     pub context: Context,
-    /// The owners that had replied.
+    /// The number of owners that had replied.
     pub owners: u8,
-    /// The fallback nodes that had replied.
+    /// The number of fallback nodes that had replied.
     pub fallbacks: u8,
 }
 
@@ -73,20 +74,20 @@ pub enum Failure {
     SloppyStrong,
     /// A write to a strong table asked for a smaller quorum than the table's.
     WeakWrite,
-    /// The key has as many siblings, attributes or bytes as it may have.
+    /// The key has reached its limit of siblings, attributes or bytes.
     KeyFull,
     /// Too few replicas replied.
     Unavailable {
         /// How many replied.
         replied: u8,
-        /// How many had to.
+        /// The number of replies that were required.
         needed: u8,
     },
     /// Too few replicas acknowledged the write. It may still take effect.
     Unconfirmed {
         /// How many acknowledged.
         replied: u8,
-        /// How many had to.
+        /// The number of acknowledgements that were required.
         needed: u8,
     },
     /// No replica that replied has caught up with the session token.
@@ -98,7 +99,7 @@ pub enum Failure {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Envelope {
-    /// A peer acts only on messages of its own epoch.
+    /// The epoch of the sender's layout. A peer acts only on messages of its own epoch.
     pub epoch: u64,
     /// The message.
     pub message: Message,
@@ -115,42 +116,47 @@ pub enum Message {
     Layout(Arc<Layout>),
     /// The sender needs the receiver's layout.
     Behind,
-    /// Heartbeats. The receiver replies with its own unless this `is_reply`.
+    /// The sender's heartbeat counters. The receiver replies with its own, unless `is_reply` is
+    /// set.
     Gossip { beats: Vec<u64>, is_reply: bool },
-    /// Asks for the object before a write. With `put`, the context and size of a new sibling, it
-    /// also asks for a dot.
+    /// Requests the key's object before a write. If `put` holds the context and size of a new
+    /// sibling, also requests a dot for that sibling.
     Prepare { id: u64, key: Key, hint_for: Option<NodeId>, put: Option<(Clock, u64)> },
-    /// The object, and the dot unless the key is full.
+    /// The reply to `Prepare`: the object, and the requested dot unless the key is full.
     Prepared { id: u64, object: Object, dot: Option<Dot> },
     /// Asks for the object. A fallback node answers from its hints.
     Fetch { id: u64, key: Key, is_fallback: bool },
-    /// The durable object, and the time of the latest tombstone that the sender collected.
+    /// The reply to `Fetch`: the durable object, and the time of the latest tombstone that the
+    /// sender has collected.
     Fetched { id: u64, object: Object, floor: u64 },
-    /// Asks to join an object into the replica or into a hint. Id 0 needs no reply.
+    /// Asks the receiver to join an object into its replica or into a hint. A message with id 0
+    /// needs no reply.
     Store { id: u64, key: Key, hint_for: Option<NodeId>, object: Object },
-    /// The object, or a later one, is durable.
+    /// The reply to `Store`: the object, or a later one, is durable.
     Stored { id: u64 },
-    /// Hints for the receiver.
+    /// Delivers hints to their owner.
     Deliver { id: u64, objects: Vec<(Key, Object)> },
-    /// The hints are durable.
+    /// The reply to `Deliver`: the hinted objects are durable.
     Delivered { id: u64 },
-    /// Asks for the hashes of the children of `spans`, over the slots in `ranges`.
+    /// Requests the hashes of the children of `spans`, counting only the slots in `ranges`.
     Compare { id: u64, table: u64, spans: Vec<Span>, ranges: Vec<(u16, u16)> },
-    /// The hashes, in order.
+    /// The reply to `Compare`: the hashes, in order.
     Hashes { id: u64, hashes: Vec<u64> },
-    /// Asks for the objects in `slots`, following `after`, whose digests are not in `have`.
+    /// Requests the objects in `slots` whose keys follow `after` and whose digests are not in
+    /// `have`.
     Pull { id: u64, table: u64, slots: Vec<u16>, after: Option<Key>, have: Vec<u64> },
-    /// The objects, and the last key examined if there are more.
+    /// The reply to `Pull`: the objects and, if more remain, the last key that was examined.
     Pulled { id: u64, objects: Vec<(Key, Object)>, after: Option<Key> },
-    /// Asks to join tombstones into everything that the receiver holds for their keys.
+    /// Asks the receiver to join tombstones into every replica and hint that it holds for their
+    /// keys.
     Confirm { id: u64, tombstones: Vec<(Key, Object)> },
-    /// The sender durably holds nothing that those tombstones deleted.
+    /// The reply to `Confirm`: the sender's disk holds no value that those tombstones deleted.
     Confirmed { id: u64 },
     /// Tells an owner to forget each key that still has the given digest.
     Purge { keys: Vec<(Key, u64)> },
 }
 
-/// The periodic work of a peer. Each may happen at any time without harm.
+/// The periodic work of a peer. It is safe for any timer to fire at any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Timer {

@@ -1,5 +1,5 @@
-//! What a replica knows about one key. Objects form a semilattice under [`Object::join`], so
-//! replicas converge whatever the order and number of deliveries.
+//! The state that a replica holds for one key. Objects form a semilattice under [`Object::join`],
+//! so replicas converge regardless of the order and number of deliveries.
 //!
 //! A table with siblings uses the clock and the siblings. Other tables use the timestamped cells:
 //! one unnamed cell for a whole value, or one cell per attribute.
@@ -13,7 +13,8 @@ use alloc::collections::BTreeMap;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Stamp {
-    /// The coordinator's time in microseconds, raised above every stamp that it saw for the key.
+    /// The coordinator's time in microseconds, raised above that of every stamp it has seen for the
+    /// key.
     pub time: u64,
     /// The coordinator.
     pub node: u64,
@@ -27,13 +28,13 @@ pub struct Object {
     pub(super) clock: Clock,
     /// The writes that no other write has replaced.
     pub(super) siblings: BTreeMap<Dot, Blob>,
-    /// Cells with a lower stamp are deleted.
+    /// The stamp of the latest deletion or whole-value write. Cells with a lower stamp are deleted.
     pub(super) cleared: Stamp,
     pub(super) cells: BTreeMap<Blob, (Stamp, Blob)>,
 }
 
 impl Object {
-    /// The object that one write creates, if it saw nothing.
+    /// Returns the object that a single write creates when it has an empty context.
     #[must_use]
     pub fn written(dot: Dot, value: Blob) -> Self {
         let mut object = Self::default();
@@ -44,7 +45,8 @@ impl Object {
 
     /// Merges another replica's object into this one.
     pub fn join(&mut self, other: &Self) {
-        // A write that the other side has seen but no longer holds was replaced there.
+        // Drop a sibling that the other side has seen but no longer holds, because a later write
+        // replaced it there.
         self.siblings
             .retain(|dot, _| other.siblings.contains_key(dot) || !other.clock.contains(*dot));
         for (dot, value) in &other.siblings {
@@ -113,8 +115,8 @@ impl Object {
         self.cells.values().map(|(stamp, _)| stamp.time).fold(self.cleared.time, u64::max)
     }
 
-    /// A hash of the version, deletions included. A dot names one value, so siblings' values are
-    /// left out.
+    /// Returns a hash of the object's version, including deletions. The values of siblings are left
+    /// out, because a dot already identifies its value.
     pub(super) fn digest(&self) -> u64 {
         let mut hash = mix(self.cleared.time, self.cleared.node);
         for run in &self.clock.runs {
@@ -132,14 +134,14 @@ impl Object {
     }
 }
 
-/// What a client has seen of one key. A write replaces what its context has seen. As a session
-/// token, a context is the oldest version that a read may return.
+/// The versions of one key that a client has seen. A write replaces the versions that its context
+/// covers. When used as a session token, a context is the oldest version that a read may return.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Context(pub(super) Object);
 
 impl Context {
-    /// Whether a context from outside has the form that replicas rely on.
+    /// Returns whether a context that a client has sent is well formed, which replicas rely on.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         const COUNTER_MAX: u64 = 1 << 60;
@@ -157,8 +159,9 @@ impl Context {
         self.0.time()
     }
 
-    /// Whether `object` holds every value that this context saw, or its replacement, and no value
-    /// that this context saw replaced. A collected tombstone satisfies the context of its deletion.
+    /// Returns whether `object` is at least as new as this context. It must hold every value that
+    /// the context saw, or its replacement, and no value that the context saw replaced. An object
+    /// whose tombstone was collected satisfies the context of that deletion.
     pub(super) fn is_satisfied_by(&self, object: &Object) -> bool {
         let found = object.context().0;
         let mut both = found.clone();

@@ -20,24 +20,25 @@ use alloc::vec::Vec;
 pub struct Config {
     /// This node.
     pub node: NodeId,
-    /// The id of its store.
+    /// The id of this node's store.
     pub store: u64,
     /// A request is first repeated after this many ticks, and then at doubling intervals.
     pub retry_ticks: u32,
-    /// An answered request waits this long for the other owners, to repair them or keep hints.
+    /// The ticks for which an answered request keeps waiting for the remaining owners, in order to
+    /// repair them or to store hints for them.
     pub linger_ticks: u32,
     /// A request, or a step of background work, fails after this many ticks.
     pub timeout_ticks: u32,
-    /// A put may not leave more siblings than this, or an update more attributes.
+    /// The maximum number of siblings after a put, and of attributes after an update.
     pub values_max: usize,
     /// A write may not make an object larger than this.
     pub object_bytes_max: usize,
-    /// The bound on all hints of this node.
+    /// The maximum total size of the hints on this node, in bytes.
     pub hint_bytes_max: u64,
     /// The bytes per tick that anti-entropy, range transfer and handoff may move.
     pub bytes_per_tick: i64,
-    /// A tombstone is kept this many microseconds after every node confirmed it. No message may be
-    /// in transit for longer.
+    /// How long a tombstone is kept after every node has confirmed it, in microseconds. No message
+    /// may be in transit for longer than this.
     pub tombstone_grace: u64,
 }
 
@@ -60,7 +61,7 @@ impl Config {
     }
 }
 
-/// The keys and bytes in one message of background work.
+/// The maximum number of keys in one message of background work. `BATCH_BYTES` limits its size.
 pub(super) const BATCH_KEYS: usize = 256;
 pub(super) const BATCH_BYTES: usize = 256 << 10;
 
@@ -70,7 +71,7 @@ pub(super) const BATCH_BYTES: usize = 256 << 10;
 pub struct Peer {
     pub(super) config: Config,
     pub(super) layout: Arc<Layout>,
-    /// The layout's nodes, whose positions are those of `gossip`.
+    /// The layout's nodes. `gossip` identifies a node by its position in this list.
     pub(super) nodes: Vec<NodeId>,
     /// Whether the layout lets this node act as a replica.
     pub(super) is_member: bool,
@@ -117,8 +118,8 @@ impl Io<'_> {
 }
 
 impl Peer {
-    /// Starts a peer from what its storage holds. Message ids continue from `first_id`, which must be
-    /// far from the ids of earlier runs: a random number below 2^63 will do.
+    /// Starts a peer from the contents of its storage. Message ids continue from `first_id`, which
+    /// must be far from the ids of earlier runs. A random number below 2^63 is a good choice.
     #[must_use]
     pub fn recover(config: Config, durable: Durable, first_id: u64) -> Self {
         let mut peer = Self {
@@ -171,7 +172,8 @@ impl Peer {
                 }
             }
             Input::Timer(Timer::Discard) => self.discard(io)?,
-            // A node that was removed may hold values whose tombstones are gone.
+            // A node that was removed does no background work, because it may hold values whose
+            // tombstones have been collected.
             Input::Timer(_) if !self.is_member => {}
             Input::Timer(Timer::Refill) => {
                 let refill = self.config.bytes_per_tick;
@@ -255,7 +257,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Brings whichever side is behind up to date.
+    /// Handles a message from another epoch, by sending or requesting the newer layout.
     fn on_other_epoch(&mut self, from: NodeId, envelope: &Envelope, io: &mut Io) {
         if envelope.epoch > self.layout.epoch {
             io.send(from, Message::Behind);
@@ -315,7 +317,7 @@ impl Peer {
         &self.config
     }
 
-    /// Changes [`Config::hint_bytes_max`]. Hints that are stored stay.
+    /// Changes [`Config::hint_bytes_max`]. Hints that are already stored are kept.
     pub fn set_hint_bytes_max(&mut self, bytes: u64) {
         self.config.hint_bytes_max = bytes;
     }
@@ -326,7 +328,8 @@ impl Peer {
         &self.layout
     }
 
-    /// What to report to [`Layout::advance`], once every write so far is durable.
+    /// Returns this node's progress for [`Layout::advance`]. Report it only once every write so far
+    /// is durable.
     #[must_use]
     pub fn progress(&self) -> Progress {
         Progress {
@@ -361,14 +364,15 @@ impl Peer {
             || self.collector.awaits(id)
     }
 
-    /// Numbers messages from 1 again, which keeps a model of endless retries finite. No reply may be awaited or
-    /// in transit.
+    /// Restarts the numbering of messages at 1, which keeps a model with endless retries finite.
+    /// Call this only when no reply is awaited or in transit.
     #[doc(hidden)]
     pub fn reset_ids(&mut self) {
         self.last_id = 0;
     }
 
-    /// The root of a table's Merkle tree over all slots. Nodes with the same replicas have the same.
+    /// Returns the root hash of a table's Merkle tree over all slots. Nodes that hold the same
+    /// replicas have the same root.
     #[must_use]
     pub fn root(&self, table: u64) -> u64 {
         let leaves = self.trees.0.range((table, 0)..=(table, u16::MAX));

@@ -1,8 +1,10 @@
-//! Anti-entropy and range transfer. Both are one node pulling from another what it lacks.
+//! Anti-entropy and range transfer. In both, a node pulls the objects that it lacks from another
+//! node.
 //!
-//! The node descends the two Merkle trees over the slots that both own. For leaves that differ it
-//! sends the digests of its keys, and receives the objects with other digests. One request is in
-//! flight at a time, and none is sent while the bandwidth budget is spent.
+//! The node descends both Merkle trees, over the slots that both nodes own. For each leaf that
+//! differs, it sends the digests of its keys and receives the objects whose digests it does not
+//! have. One request is in flight at a time, and none is sent while the bandwidth budget is
+//! exhausted.
 
 use super::blob::pick;
 use super::layout::Layout;
@@ -18,10 +20,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-/// The tree nodes, or the leaves, in one request.
+/// The maximum number of inner nodes, or of leaves, in one request.
 const SPANS_MAX: usize = 64;
 
-/// The keys that one request or reply examines.
+/// The maximum number of keys that are examined for one request or reply.
 const EXAMINED_MAX: usize = 2048;
 
 /// One pull of one table from one peer.
@@ -29,7 +31,7 @@ const EXAMINED_MAX: usize = 2048;
 struct Session {
     peer: NodeId,
     table: u64,
-    /// The slots that both own.
+    /// The ranges of slots that both nodes own.
     ranges: Vec<(u16, u16)>,
     /// Inner nodes that differ and whose children are still to be compared.
     spans: Vec<Span>,
@@ -86,8 +88,8 @@ impl Repair {
     }
 }
 
-/// Visits the replicas in the sorted `slots` that follow `after`. Returns the last key visited if
-/// `visit` or the limit ended the scan.
+/// Visits the replicas in the sorted `slots` whose keys follow `after`. If `visit` or the key limit
+/// ended the scan early, returns the last key visited.
 fn scan_slots(
     table: u64,
     slots: &[u16],
@@ -118,7 +120,7 @@ fn scan_slots(
     Ok(last)
 }
 
-/// Objects, and the key after which more follow.
+/// A page of objects and, if more remain, the key after which to continue.
 type Page = (Vec<(Key, Object)>, Option<Key>);
 
 /// The objects that the sender of a pull lacks.
@@ -160,7 +162,8 @@ impl Peer {
         let Some((source, table)) = next.and_then(|at| self.repair.transfers.remove(at)) else {
             return Ok(());
         };
-        // To the back, so that a silent source does not hold up the others.
+        // Move this transfer to the back of the queue, so that a silent source does not hold up the
+        // others.
         self.repair.transfers.push_back((source, table));
         self.open_session(source, table, io)
     }

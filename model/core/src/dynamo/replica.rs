@@ -1,8 +1,8 @@
 //! The replica: it issues dots, joins objects into its storage and answers coordinators.
 //!
-//! Nothing that it stores leaves the node before it is durable. Every change goes through
-//! [`Peer::replace`], which keeps the Merkle leaves, the tombstone index and the size of the hints
-//! in step with the records.
+//! No stored data is sent to another node before it is durable. Every change goes through
+//! [`Peer::replace`], which keeps the Merkle leaves, the tombstone index and the total size of the
+//! hints consistent with the records.
 
 use super::clock::{Clock, Dot};
 use super::message::Message;
@@ -20,7 +20,8 @@ pub(super) fn stored_size(key: &Key, object: &Object) -> usize {
 }
 
 impl Peer {
-    /// Returns the object that a write will build on and, for a new sibling, a dot.
+    /// Answers a `Prepare` with the object that the write will build on and, if the write adds a
+    /// sibling, a new dot.
     pub(super) fn on_prepare(
         &mut self,
         from: NodeId,
@@ -44,7 +45,8 @@ impl Peer {
             put.filter(|(context, size)| self.has_room_for_sibling(&new.object, context, *size));
         let dot = put.map(|(context, _)| self.issue(&mut new, context, io));
         if is_local {
-            // The object may know the dot of an earlier put, which a delete would otherwise spread too early.
+            // The object may include the unsynced dot of an earlier put. Wait for the disk, or else
+            // even a delete would send that dot out before it is durable.
             let is_synced = io.storage.is_durable(&place);
             if !is_synced && !new.object.clock.runs.is_empty() {
                 self.store_when_durable(id);
@@ -70,8 +72,8 @@ impl Peer {
         kept().count() < self.config.values_max && bytes <= self.config.object_bytes_max as u64
     }
 
-    /// The next dot of the record's actor. A record without one gets a new actor, because this node
-    /// may have issued dots for the key from a record that it has since deleted.
+    /// Issues the next dot of the record's actor. A record without an actor gets a new one, because
+    /// this node may have issued dots for the key from a record that it has since deleted.
     fn issue(&mut self, record: &mut Record, context: &Clock, io: &mut Io) -> Dot {
         let last = record.issued.unwrap_or_else(|| {
             self.counters.actors += 1;
@@ -122,7 +124,8 @@ impl Peer {
         Ok(())
     }
 
-    /// A leaving node takes no new hint, because it may already have reported that it holds none.
+    /// Returns whether this node can store a hint of this size. A leaving node accepts no new
+    /// hints, because it may already have reported that it holds none.
     fn has_room_for_hint(&self, bytes: u64) -> bool {
         !self.layout.leaving.contains(&self.config.node)
             && self.counters.hint_bytes + bytes <= self.config.hint_bytes_max
@@ -142,7 +145,7 @@ impl Peer {
         objects: &[(Key, Object)],
         io: &mut Io,
     ) -> Result<(), Pending> {
-        // Every key is tried, so that the storage fetches all that are pending together.
+        // Try every key even after a failure, so that the storage loads all pending keys in one go.
         let mut result = Ok(());
         for (key, object) in objects {
             result = result.and(self.join(place(key, None), object, io));

@@ -1,11 +1,13 @@
 //! The ring of Dynamo mode: weighted virtual nodes on 65,536 slots, and zone-aware preference lists.
 //!
-//! A token owns the slots after the previous token, up to its own. Slots are also the leaves of the
-//! Merkle trees, so no leaf is split between owners. Preference lists are those of
-//! [`TokenRing`](crate::keyspace::ring::TokenRing), found without visiting every token.
+//! A token owns the slots after the previous token, up to and including its own. Slots are also the
+//! leaves of the Merkle trees, so no leaf is split between owners. The preference lists are the
+//! same as those of [`TokenRing`](crate::keyspace::ring::TokenRing), but are computed without
+//! visiting every token.
 //!
-//! Tokens are allocated, not drawn: each is the best of a few candidates at evening out what the
-//! nodes hold with one, two and three replicas.
+//! Tokens are not placed at random. For each new token, a few candidate positions are tried, and
+//! the one that best balances the nodes' loads for replication factors one, two and three is
+//! chosen.
 //!
 //! Source: `DeCandia` et al. 2007, sections 4.2 and 4.3; Lambov, CASSANDRA-7032.
 
@@ -19,7 +21,7 @@ use alloc::vec::Vec;
 /// The number of positions on the ring.
 pub const SLOTS: u32 = 1 << 16;
 
-/// Allocation balances replication factors up to this.
+/// The highest replication factor that token allocation balances for.
 const RANKS: usize = 3;
 
 /// The number of segments that allocation considers for each token.
@@ -30,13 +32,13 @@ const CANDIDATES: u64 = 32;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Member {
-    /// Its id.
+    /// The node's id.
     pub node: NodeId,
-    /// The id of its store, or 0 if that is not known yet.
+    /// The id of the node's store, or 0 if that is not known yet.
     pub store: u64,
-    /// Its failure domain.
+    /// The node's failure domain.
     pub zone: String,
-    /// Its capacity. 100 is the default.
+    /// The node's relative capacity. The default is 100.
     pub weight: u32,
 }
 
@@ -59,11 +61,11 @@ pub struct Ring {
     zones: usize,
 }
 
-/// The slots that a node holds as first owner, as one of two owners and as one of three.
+/// The number of slots that a node holds at replication factors one, two and three.
 type Load = [f64; RANKS];
 
 impl Ring {
-    /// The tokens of a node of weight 100.
+    /// The number of tokens for a node of weight 100.
     pub const TOKENS: u32 = 64;
 
     /// The members, in the order in which they joined.
@@ -115,7 +117,8 @@ impl Ring {
         list
     }
 
-    /// Adds a member with the given tokens. Slots that are taken stay with their owners.
+    /// Adds a member with tokens at the given slots. A slot that already has a token keeps its
+    /// owner.
     ///
     /// # Panics
     /// If the node is a member already.
@@ -170,8 +173,9 @@ impl Ring {
         }
     }
 
-    /// The candidate token of the newest member that least raises the sum of squared loads, and the
-    /// changes of load that it causes. The member should have reached `grown` of its share with it.
+    /// Finds the best next token for the newest member, which is the candidate that increases the
+    /// sum of squared loads the least. Returns that token and the load changes that it causes.
+    /// `grown` is the fraction of its final share that the member should hold with this token.
     fn best_token(
         &mut self,
         loads: &[Load],
@@ -182,7 +186,7 @@ impl Ring {
         let mut best = None;
         let mut lowest = f64::INFINITY;
         for candidate in 0..CANDIDATES {
-            // A random slot lies in a long segment more often than in a short one.
+            // Pick the segment by a random slot, which favors long segments.
             let probe = pick(mix(seed, candidate), SLOTS as usize);
             let at =
                 self.tokens.partition_point(|it| usize::from(it.0) < probe) % self.tokens.len();
@@ -220,8 +224,9 @@ impl Ring {
         best
     }
 
-    /// How a token of the newest member inside segment `at` changes each member's load: by a fixed
-    /// amount through the segments before it, and by an amount per slot that the token takes.
+    /// Computes how a token of the newest member inside segment `at` would change each member's
+    /// load. Each change has a fixed part, from the segments before `at`, and a part per slot that
+    /// the token takes over.
     fn effects_of_token(&mut self, at: usize) -> Vec<(usize, Load, Load)> {
         let (new, count) = (self.members.len() - 1, self.tokens.len());
         self.tokens.insert(at, (0, new));
@@ -248,13 +253,14 @@ impl Ring {
         effects
     }
 
-    /// The number of slots of the token at an index.
+    /// Returns the number of slots that the token at index `at` owns.
     fn length(&self, at: usize) -> u32 {
         let previous = self.tokens[(at + self.tokens.len() - 1) % self.tokens.len()].0;
         u32::from(self.tokens[at].0.wrapping_sub(previous).wrapping_sub(1)) + 1
     }
 
-    /// The share of all keys that each node holds in a table with `n` replicas. They add up to `n`.
+    /// Returns the fraction of all keys that each node holds in a table with `n` replicas. The
+    /// fractions add up to `n`.
     #[must_use]
     pub fn shares(&self, n: usize) -> BTreeMap<NodeId, f64> {
         let mut shares: BTreeMap<_, _> = self.members.iter().map(|it| (it.node, 0.0)).collect();

@@ -16,7 +16,7 @@ use core::ops::Bound;
 pub struct Key {
     /// The table's id.
     pub table: u64,
-    /// Its position on the ring: a hash of the name.
+    /// The key's position on the ring, which is a hash of its name.
     pub slot: u16,
     /// The key as the client gave it.
     pub name: Blob,
@@ -28,18 +28,18 @@ impl Key {
         Self { table, slot, name: Blob::new(name) }
     }
 
-    /// What this key adds to its Merkle leaf when it holds `object`.
+    /// Returns this key's contribution to its Merkle leaf when it holds `object`.
     pub(super) fn digest(&self, object: &Object) -> u64 {
         if object.is_empty() { 0 } else { mix(mix_bytes(0, &self.name), object.digest()) }
     }
 }
 
-/// A separate, ordered set of records.
+/// A section of the storage, with its own ordered set of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Area {
     /// The node's own replicas.
     Replicas,
-    /// The replicas that are tombstones, as an index for their collection.
+    /// An index of the replicas that are tombstones, used to collect them.
     Tombstones,
     /// Writes kept for an owner that could not be reached.
     Hints(NodeId),
@@ -48,7 +48,7 @@ pub enum Area {
 /// Where a record is stored.
 pub type Place = (Area, Key);
 
-/// An object, and local facts about it that are never replicated.
+/// An object, with local metadata that is never replicated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -66,9 +66,10 @@ pub struct Record {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Counters {
-    /// The number of its last actor.
+    /// The number of the last actor that this node created.
     pub actors: u64,
-    /// The highest time of any tombstone that it collected. Later writes are stamped above it.
+    /// The highest time of any tombstone that this node has collected. Later writes get a higher
+    /// stamp.
     pub floor: u64,
     /// The size of all hints.
     pub hint_bytes: u64,
@@ -87,7 +88,7 @@ pub enum Write {
     Layout(Arc<Layout>),
 }
 
-/// What a peer reads once, at its start.
+/// The state that a peer reads from its storage once, at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Durable {
@@ -100,8 +101,8 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// Adds a record to the Merkle leaves or to the size of the hints. A driver that has lost some records
-    /// recomputes both from the others.
+    /// Adds a record to the Merkle leaves or to the total size of the hints. A driver that has lost
+    /// some records uses this to recompute both from the remaining records.
     pub fn count(&mut self, (area, key): &Place, record: &Record) {
         match area {
             Area::Replicas => {
@@ -116,12 +117,12 @@ impl Durable {
     }
 }
 
-/// The data is not in memory yet. The driver repeats the input later.
+/// The error for data that is not in memory yet. The driver repeats the input later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pending;
 
-/// A peer's storage. Writes are visible at once. They become durable in order, and those of one
-/// step together.
+/// A peer's storage. Writes are visible at once. They become durable in order, and the writes of
+/// one step become durable atomically.
 pub trait Storage {
     /// Reads a record.
     ///
@@ -129,8 +130,8 @@ pub trait Storage {
     /// [`Pending`].
     fn get(&self, place: &Place) -> Result<Option<Record>, Pending>;
 
-    /// Visits records in order, from the first of `start` up to the end of the areas, until `visit`
-    /// returns false.
+    /// Visits the records in order, beginning at `start` and continuing through the later areas,
+    /// until `visit` returns false.
     ///
     /// # Errors
     /// [`Pending`].
@@ -153,9 +154,10 @@ pub trait Storage {
 pub struct MemoryStorage {
     /// The records.
     pub records: BTreeMap<Place, Record>,
-    /// Everything else.
+    /// The layout, the counters and the Merkle leaves.
     pub durable: Durable,
-    /// Set by every write. The driver clears it when it considers them durable.
+    /// Whether there are unsynced writes. Every write sets this, and the driver clears it when it
+    /// considers the writes durable.
     pub is_dirty: bool,
 }
 

@@ -10,13 +10,14 @@ pub const REPLICAS_MAX: u8 = 9;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Conflicts {
-    /// Keeps them all, until a write replaces those that it has seen.
+    /// Keeps all concurrent values as siblings, until a later write replaces the siblings that it
+    /// has seen.
     Siblings,
     /// Keeps the value with the highest timestamp.
     LastWriteWins,
     /// Keeps the value with the highest timestamp for each attribute.
     LastWriteWinsPerAttribute,
-    /// Orders them with the ABD algorithm, so that the key is a linearizable register.
+    /// Orders the writes with the ABD algorithm, so that the key is a linearizable register.
     Strong,
 }
 
@@ -25,9 +26,9 @@ pub enum Conflicts {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Table {
-    /// Never reused, even by a later table of the same name.
+    /// The table's id. It is never reused, even by a later table of the same name.
     pub id: u64,
-    /// Its name.
+    /// The table's name.
     pub name: String,
     /// The number of replicas of each key.
     pub n: u8,
@@ -53,7 +54,8 @@ pub struct Quorums {
     pub sloppy: bool,
 }
 
-/// What a read promises about writes. The `dynamo-guarantee` models derive it for every setting.
+/// The consistency guarantee of reads. The `dynamo-guarantee` models derive it for every
+/// combination of settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Guarantee {
@@ -67,7 +69,7 @@ pub enum Guarantee {
 }
 
 impl Guarantee {
-    /// Its name in the API.
+    /// Returns the guarantee's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -79,7 +81,8 @@ impl Guarantee {
 }
 
 impl Table {
-    /// A table with hints. [`Layout::with_table`](super::Layout::with_table) gives it its id.
+    /// Creates a table with hints enabled. [`Layout::with_table`](super::Layout::with_table)
+    /// assigns its id.
     #[must_use]
     pub fn new(name: &str, (n, r, w): (u8, u8, u8), conflicts: Conflicts) -> Self {
         Self { id: 0, name: name.into(), n, r, w, conflicts, hints: true }
@@ -98,7 +101,8 @@ impl Table {
         match self.conflicts {
             Conflicts::Strong if overlap => Guarantee::Strong,
             Conflicts::Siblings if overlap => Guarantee::Causal,
-            // A coordinator with a slow clock can lose a later write, whatever the quorums.
+            // Last-write-wins is only eventual with any quorums, because a coordinator with a slow
+            // clock can make a later write lose.
             Conflicts::LastWriteWins
             | Conflicts::LastWriteWinsPerAttribute
             | Conflicts::Strong

@@ -4,33 +4,37 @@ use super::{MemberId, State, View};
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 
-/// A view keeps the removed replicas until its table is no longer global, so their number has a limit.
+/// The maximum number of replicas in a view. A limit is needed because a view keeps removed
+/// replicas until its table stops being global.
 pub const MEMBERS_MAX: usize = 256;
 
-/// A replica's view, and what clients have asked of that replica. Only the view is shared.
+/// A replica's view, and the removals that clients have requested from that replica. Only the view
+/// is shared with other regions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Membership {
     /// The replicas.
     pub view: View,
-    /// Whether a client has asked this very region to delete its table.
+    /// Whether a client has asked this region itself to delete its table.
     pub is_deleted_here: bool,
     /// The replicas whose removal this region has authorized, perhaps including its own.
     pub dismissed: BTreeSet<MemberId>,
 }
 
-/// A step in the removal of a replica. Each may be repeated or arrive late. The order of variants is the wire form.
+/// A step in the removal of a replica. Each step may be repeated or arrive late. The order of the
+/// variants is part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Removal {
-    /// A client asks for the removal of this replica.
+    /// A client asks for the removal of the given replica.
     Dismiss(MemberId),
-    /// The region of this replica has answered that it has no such table.
+    /// The region of the given replica has answered that it has no such table.
     Forget(MemberId),
-    /// This replica has been unable to deliver its writes for a long time.
+    /// The given replica has been unable to deliver its writes for a long time.
     GiveUp(MemberId),
-    /// The own replica ends. It names the peer that has all its writes, or none if no peer stays.
+    /// This region's own replica ends. The value is the peer that has all its writes, or `None` if
+    /// no peer is staying.
     Depart(Option<MemberId>),
 }
 
@@ -38,23 +42,23 @@ pub enum Removal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Guard {
-    /// Nothing does.
+    /// The table is not protected.
     None,
-    /// It has a resource policy, which only its own region can evaluate.
+    /// The table has a resource policy, which only its own region can evaluate.
     Policy,
-    /// It has deletion protection.
+    /// The table has deletion protection.
     Protection,
 }
 
-/// What a change makes of the local table.
+/// The effect of a membership change on the local table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
-    /// It stays a replica.
+    /// The table remains a replica of the global table.
     Global,
-    /// It becomes an ordinary table.
+    /// The table becomes an ordinary table.
     Kept,
-    /// It is deleted.
+    /// The table is deleted.
     Deleted,
 }
 
@@ -62,7 +66,7 @@ pub enum Fate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Obstacle {
-    /// It lacks items, or is leaving.
+    /// The inviting replica does not have all items yet, or is leaving.
     NotActive,
     /// The region has a replica already.
     RegionTaken,
@@ -70,7 +74,7 @@ pub enum Obstacle {
     TooMany,
 }
 
-/// The membership of a replica that no client has asked for anything.
+/// Creates the membership of a replica from which no client has requested a removal.
 impl From<View> for Membership {
     fn from(view: View) -> Self {
         Self::new(view, false, BTreeSet::new())
@@ -108,14 +112,16 @@ impl Membership {
         Ok(())
     }
 
-    /// The membership with which an invited replica begins, if this is its sponsor's.
+    /// Returns the initial membership of the invited replica `member`, if this replica is its
+    /// sponsor.
     #[must_use]
     pub fn for_invited(&self, member: MemberId) -> Option<Self> {
         self.view.for_invited(member).map(Self::from)
     }
 
-    /// Begins to leave for a client's `DeleteTable`. Returns false while this region is removing another replica,
-    /// because no other region would give that one up.
+    /// Starts this replica's departure for a client's `DeleteTable`. Returns false, and does
+    /// nothing, while this region is removing another replica, because no other region would give
+    /// that replica up.
     #[must_use]
     pub fn delete_table(&mut self) -> bool {
         if self.view.peers().any(|it| self.dismissed.contains(&it.0)) {
@@ -126,14 +132,14 @@ impl Membership {
         true
     }
 
-    /// Takes in a peer's view.
+    /// Merges a peer's view, and returns the effect on the local table.
     pub fn merge(&mut self, other: &View, guard: Guard) -> Fate {
         let is_redundant = self.is_redundant();
         self.view.merge(other);
         self.fate(is_redundant, guard)
     }
 
-    /// Takes a step in a removal.
+    /// Applies a step of a removal, and returns the effect on the local table.
     pub fn remove(&mut self, removal: Removal, guard: Guard) -> Fate {
         let is_redundant = self.is_redundant();
         match removal {
@@ -150,15 +156,17 @@ impl Membership {
         self.fate(is_redundant, guard)
     }
 
-    /// Whether this replica has only a part of the items, and no write of its own. If a client has asked it to remove
-    /// all complete replicas, that part may be the last copy.
+    /// Returns whether this replica can be deleted without loss. That is the case if it is not
+    /// active yet, and so has no writes of its own, and a complete replica remains. If a client has
+    /// asked it to remove all complete replicas, its partial copy may be the last one.
     fn is_redundant(&self) -> bool {
         let mut complete = self.view.peers().filter(|it| it.1.state >= State::Active);
         self.view.state(self.view.own) < State::Active
             && complete.any(|it| !self.dismissed.contains(&it.0))
     }
 
-    /// Decides after a change of the view. A replica that ends up alone may have writes that no other has.
+    /// Decides what happens to the local table after a change of the view. A replica that ends up
+    /// alone is normally kept, because it may have writes that no other replica has.
     fn fate(&self, was_redundant: bool, guard: Guard) -> Fate {
         let (is_alone, is_leaving) =
             (self.view.is_alone(), self.view.state(self.view.own) == State::Leaving);
@@ -172,8 +180,9 @@ impl Membership {
         }
     }
 
-    /// Ends the own replica, unless the view has changed since the decision. Without a successor the table is kept:
-    /// two regions that remove each other must not delete the last copy.
+    /// Ends this region's own replica, unless the view has changed in a way that invalidates the
+    /// decision. Without a successor, the table is kept unless a client deleted it here. Otherwise
+    /// two regions that remove each other would delete the last copy.
     fn depart(&self, successor: Option<MemberId>, guard: Guard) -> Fate {
         let holds = match successor {
             Some(it) => self.view.state(it) == State::Active,
@@ -194,8 +203,9 @@ impl Membership {
         }
     }
 
-    /// Decides as the commands below feature level 7 do, which logs still hold. `is_drained` says that the replica
-    /// has decided to end.
+    /// Decides what happens to the local table by the rules of the commands below feature level 7,
+    /// which existing logs may still contain. `is_drained` says whether the replica has decided to
+    /// end.
     #[must_use]
     pub fn earlier_fate(&self, is_drained: bool, guard: Guard) -> Fate {
         let has_successor = is_drained && self.view.staying().next().is_some();

@@ -1,56 +1,59 @@
-//! What one group owes the other regions. It is a part of the group's replicated state, so the next leader goes on
-//! from it. Each change may be repeated or arrive late.
+//! The outbox: the writes that one group still has to send to the other regions. It is part of the
+//! group's replicated state, so a new leader continues where the previous one stopped. Each change
+//! to it may be repeated or arrive late.
 
 use super::{MemberId, Progress, Roll, Stamp, State, View};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// A scan of the group's state, in the order of the keys.
+/// A scan that sends the group's state to a region, in key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Pass {
-    /// Every key that has a stamp, with its item or as a delete.
+    /// Sends every key that has a stamp, either with its item or as a delete.
     Resend,
-    /// Every item.
+    /// Sends every item.
     Copy,
-    /// No scan yet: a resend that begins when the other passes have ended. It needs feature level 7.
+    /// A placeholder for a resend that begins when the other passes have ended. It requires feature
+    /// level 7.
     Queued,
 }
 
-/// What a region has applied.
+/// A region's acknowledgement of what it has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Receipt {
-    /// The log below this position.
+    /// The region has applied the log below this position.
     Log(u64),
-    /// A part of a pass.
+    /// The region has applied one part of a pass.
     Pass {
-        /// Its kind.
+        /// The kind of the pass.
         pass: Pass,
         /// The link's epoch when the part was read.
         epoch: u64,
-        /// The first key after the part, unless it was the last.
+        /// The first key after the part, or `None` if this was the last part.
         next: Option<Vec<u8>>,
     },
 }
 
-/// What one region still needs.
+/// The data that one other region still needs from this group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Link {
-    /// The position in the log of the first record that it may lack.
+    /// The log position of the first record that the region may lack.
     pub cursor: u64,
-    /// The unfinished passes, each with the key at which it goes on.
+    /// The unfinished passes, each with the key at which it continues.
     pub passes: BTreeMap<Pass, Vec<u8>>,
-    /// Rises whenever a pass begins again.
+    /// A counter that increases whenever a pass starts or restarts, so that stale receipts can be
+    /// ignored.
     pub epoch: u64,
 }
 
 impl Link {
-    /// The pass that is to be read next, and the key at which it goes on.
+    /// Returns the pass to read next, and the key at which it continues.
     #[must_use]
     pub fn current_pass(&self) -> Option<(Pass, &[u8])> {
         self.passes.range(..Pass::Queued).next_back().map(|(pass, key)| (*pass, key.as_slice()))
@@ -62,26 +65,27 @@ impl Link {
     }
 }
 
-/// The state of one group for one table. Positions in its log count bytes.
+/// The replication state of one group for one global table. Positions in its log are byte offsets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Outbox {
     /// The replica that the group belongs to.
     pub own: MemberId,
-    /// The replicas that it knows.
+    /// The replicas that the group knows about.
     pub roll: Roll,
-    /// Whether it refuses clients' writes, because its replica is leaving.
+    /// Whether the group refuses client writes because its replica is leaving.
     pub is_closed: bool,
-    /// One for each peer.
+    /// The link to each peer.
     pub links: BTreeMap<MemberId, Link>,
     /// The position of the next record.
     pub next: u64,
-    /// No new write gets an earlier time than this.
+    /// The sealed time: no new write gets a stamp with an earlier time.
     pub sealed: u64,
-    /// The records of all earlier times are below this position.
+    /// The log position below which all records from before the sealed time lie.
     pub sealed_at: u64,
-    /// Every region has every write before this time, so its stamp may be deleted.
+    /// The floor: every region has every write from before this time, so older stamps may be
+    /// deleted.
     pub floor: u64,
     /// The number of the latest [relay](Self::relay).
     pub relayed: u64,
@@ -97,7 +101,8 @@ impl Outbox {
         let has_lost_one =
             roll.iter().any(|(id, &is_removed)| is_removed && self.links.contains_key(id));
         let is_closed = view.state(view.own) >= State::Leaving;
-        // A region that is gone may have reached only this one.
+        // Resend everything when a region is removed or this replica closes, because some writes
+        // may have reached only this region.
         let passes_on = has_lost_one || (is_closed && !self.is_closed);
         self.links.retain(|id, _| view.state(*id) != State::Removed);
         for (peer, _) in view.peers() {
@@ -109,7 +114,8 @@ impl Outbox {
             if is_new || passes_on {
                 link.begin(Pass::Resend);
             }
-            // Before the first round, that includes the items without a stamp.
+            // Before the first round has set a floor, the items without a stamp must be passed on
+            // too.
             if is_new || (passes_on && self.floor == 0) {
                 link.begin(Pass::Copy);
             }
@@ -125,12 +131,14 @@ impl Outbox {
         debug_assert!(is_in_log(self.sealed_at), "the seal lies beyond the log");
     }
 
-    /// The table is no longer global, so every record and stamp may be deleted.
+    /// Resets the outbox when the table stops being global. Every record and stamp may then be
+    /// deleted.
     pub fn end(&mut self) {
         *self = Self { own: self.own, next: self.next, floor: u64::MAX, ..Self::default() };
     }
 
-    /// The stamp of a local write. An expiry passes 0 as `now`, so that a concurrent renewal outranks it.
+    /// Returns the stamp for a local write. A TTL expiry passes 0 as `now`, so that a concurrent
+    /// write that renews the item gets a higher stamp and wins.
     #[must_use]
     pub fn stamp(&self, stored: Option<Stamp>, now: u64) -> Stamp {
         stored.unwrap_or_default().next(now.max(self.sealed), self.own)
@@ -142,13 +150,16 @@ impl Outbox {
         self.next - bytes
     }
 
-    /// Whether the group takes records from a region. A closed one could be deleted before it passes them on.
+    /// Returns whether the group accepts records from `sender`. A closed group accepts none,
+    /// because it could be deleted before it has passed them on.
     #[must_use]
     pub fn listens_to(&self, sender: MemberId) -> bool {
         !self.is_closed && self.links.contains_key(&sender)
     }
 
-    /// Whether a record replaces what the group has for its key: perhaps a stamp, and perhaps an item.
+    /// Returns whether a received record with the stamp `record` replaces the group's version of
+    /// its key. `stored` is the local stamp, if any, and `has_item` says whether there is a local
+    /// item.
     #[must_use]
     pub fn admits(&self, record: Stamp, stored: Option<Stamp>, has_item: bool) -> bool {
         !self.is_obsolete(record) && Some(record) > stored.or(has_item.then(Stamp::default))
@@ -160,7 +171,7 @@ impl Outbox {
         stamp.time < self.floor
     }
 
-    /// The records below this position may be deleted.
+    /// Returns the first log position that some region still needs. Earlier records may be deleted.
     #[must_use]
     pub fn needed_from(&self) -> u64 {
         self.links.values().map(|it| it.cursor).min().unwrap_or(self.next)
@@ -186,7 +197,8 @@ impl Outbox {
         self.assert_invariants();
     }
 
-    /// Gives up each backlog of more than so many bytes. The stamps say what such a region lacks, deletes included.
+    /// Drops each backlog that exceeds `bytes_max` bytes, and starts a resend instead. The stamps
+    /// cover everything that the region lacks, including deletes.
     pub fn shed(&mut self, bytes_max: u64) {
         for link in self.links.values_mut().filter(|it| self.next - it.cursor > bytes_max) {
             link.cursor = self.next;
@@ -194,8 +206,9 @@ impl Outbox {
         }
     }
 
-    /// Does what [`Self::shed`] does, but lets running passes end first. A backlog that overflows again and again would
-    /// otherwise keep a pass from ever reaching its later keys.
+    /// Drops long backlogs like [`Self::shed`], but queues the resend until the running passes have
+    /// ended. Otherwise a backlog that overflows repeatedly would keep restarting a pass, which
+    /// would never reach its later keys.
     pub fn shed_in_turn(&mut self, bytes_max: u64) {
         for link in self.links.values_mut() {
             if !link.passes.is_empty() && self.next > link.cursor.saturating_add(bytes_max) {
@@ -206,7 +219,9 @@ impl Outbox {
         self.shed(bytes_max);
     }
 
-    /// A region has fallen silent, and its last writes may have reached only this one. Numbers rise.
+    /// Starts a resend to every region except `silent`, which has stopped answering and whose last
+    /// writes may have reached only this region. The call is ignored unless `number` is higher than
+    /// that of the previous relay.
     pub fn relay(&mut self, number: u64, silent: MemberId) {
         if number > self.relayed {
             self.relayed = number;
@@ -217,8 +232,10 @@ impl Outbox {
         }
     }
 
-    /// The outbox of a group that takes over some of the keys, with their stamps. The log stays here, and if it is
-    /// shed later, this group can no longer resend those keys.
+    /// Returns the outbox for a child group that takes over some of the keys, with their stamps.
+    /// The child resends its keys to every region that has a backlog. The log stays with this
+    /// group, but if the backlog is dropped later, this group can no longer resend the child's
+    /// keys.
     #[must_use]
     pub fn fork(&self) -> Self {
         let mut child = self.clone();
@@ -226,7 +243,7 @@ impl Outbox {
         child
     }
 
-    /// Promises to give no new write an earlier time.
+    /// Seals `time`: from now on, no new write gets a stamp with an earlier time.
     pub fn seal(&mut self, time: u64) {
         if time > self.sealed {
             (self.sealed, self.sealed_at) = (time, self.next);
@@ -239,7 +256,8 @@ impl Outbox {
         self.seal(time);
     }
 
-    /// How far the group is. A transaction that `has_locks` may still write to a closed group.
+    /// Returns the group's progress. While the group `has_locks`, no peer counts as drained,
+    /// because a prepared transaction may still write to a closed group.
     #[must_use]
     pub fn progress(&self, has_locks: bool) -> Progress {
         let has = |link: &Link, position| link.passes.is_empty() && link.cursor >= position;

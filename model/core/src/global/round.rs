@@ -1,29 +1,30 @@
-//! Finding a time before which every region has every write.
+//! Rounds, which find a time before which every region has every write.
 //!
-//! A region has all groups of all regions seal a time, and waits until each has delivered its earlier writes. Then it
-//! asks all once more. If one has added a region meanwhile, its copy may hold an item whose delete had not arrived yet,
-//! so the round fails. While any region is away no round ends, and every delete keeps its stamp.
+//! A region has every group of every region seal a time, and waits until each group has delivered
+//! its earlier writes. It then surveys all groups once more. If a region was added in the meantime,
+//! the round fails, because the new region's copy may hold an item whose delete had not arrived
+//! yet. While any region is unreachable, no round finishes, and every delete keeps its stamp.
 
 use super::{MemberId, Roll};
 use alloc::collections::BTreeSet;
 
-/// How far some groups are.
+/// The combined delivery progress of one or more groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Progress {
-    /// The replicas that they know, if they agree.
+    /// The replicas that the groups know about, or `None` if they disagree.
     pub roll: Option<Roll>,
-    /// Every peer has all their writes before this time.
+    /// The time before which every peer has all of these groups' writes.
     pub delivered: u64,
     /// The peers for which no pass is left.
     pub copied: BTreeSet<MemberId>,
-    /// The peers that have all writes that these groups will ever take.
+    /// The peers that have every write that these groups will ever accept.
     pub drained: BTreeSet<MemberId>,
 }
 
 impl Progress {
-    /// That of these groups and some others together.
+    /// Combines the progress of these groups with that of other groups.
     #[must_use]
     pub fn and(self, other: &Self) -> Self {
         Self {
@@ -35,13 +36,13 @@ impl Progress {
     }
 }
 
-/// One attempt. It lives in the memory of the leader of the table's home group.
+/// The state of one round. It is kept only in the memory of the leader of the table's home group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Round {
     /// The time to seal.
     pub time: u64,
-    /// The replicas that the previous survey asked, if all had delivered.
+    /// The replicas that the previous survey asked, if all of them had delivered their writes.
     delivered_by: Option<Roll>,
 }
 
@@ -52,8 +53,9 @@ impl Round {
         Self { time, delivered_by: None }
     }
 
-    /// Takes the progress of all groups of the replicas in a roll, from a survey that began after the previous one had
-    /// ended. Returns whether the time may become this region's floor.
+    /// Records a survey: the combined progress of all groups of the replicas in `roll`. The survey
+    /// must have begun after the previous one ended. Returns whether the round's time may become
+    /// this region's floor.
     pub fn surveyed(&mut self, roll: &Roll, all: &Progress) -> bool {
         let is_delivered = all.roll.as_ref() == Some(roll) && all.delivered >= self.time;
         let previous =

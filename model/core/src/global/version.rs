@@ -1,9 +1,13 @@
-//! Which of two regions has the later version of an item, when the two are compared directly.
+//! Decides which of two regions has the later version of an item, when their tables are compared
+//! directly.
 //!
-//! A region that has gone back lacks writes that it once confirmed, and nobody sends those again. While a stamp is
-//! stored, the stamp decides. An item without one is as it was at its region's floor. That is worth more than a lower
-//! floor only to a region that knows that it has gone back, and has not raised its floor since. For any other
-//! region, the higher floor may be the one that has passed over a lost write.
+//! A region that was rolled back lacks writes that it once acknowledged, and no region will send
+//! those again. So the regions compare their items.
+//!
+//! If an item has a stored stamp, the stamp decides. An item without a stamp has not changed since
+//! its region's floor. Such an item wins over one from a region with a lower floor only if that
+//! region knows that it was rolled back, and has not raised its floor since. In any other case, the
+//! region with the higher floor may be the one that has lost a write.
 
 use super::{MemberId, Stamp};
 
@@ -20,7 +24,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// Returns the stamp with which a region that holds this version takes another's, if that is the later one.
+    /// Returns the stamp to store if `other`, another region's version, is later than this version
+    /// and should replace it. Returns `None` otherwise.
     #[must_use]
     pub fn replaced_by(self, other: Self, has_gone_back: bool) -> Option<Stamp> {
         let at_floor = match other.floor.checked_sub(1) {

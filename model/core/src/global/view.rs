@@ -1,28 +1,31 @@
-//! Which regions have a replica of a table. States only advance, so views merge in any order.
+//! The view: a replica's knowledge of which regions have a replica of a table. A replica's state
+//! only ever advances, so views can be merged in any order.
 
 use super::{Progress, Removal};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-/// Names one replica. It is random, so a region that is added again has a new one.
+/// The id of one replica. It is random, so a region that is removed and added again gets a new id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemberId(pub u64);
 
-/// The stages of a replica, in their order.
+/// The stages of a replica's life, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum State {
-    /// Its table may not exist yet. Only its sponsor creates it.
+    /// The replica has been invited, and its table may not exist yet. Only its sponsor creates the
+    /// table.
     Invited,
-    /// It is receiving the existing items.
+    /// The replica is receiving the existing items.
     Creating,
-    /// It has them.
+    /// The replica has received all existing items.
     Active,
-    /// It takes no more writes, and deletes its table once it has delivered the earlier ones.
+    /// The replica accepts no more writes, and deletes its table once it has delivered its earlier
+    /// writes.
     Leaving,
-    /// The others neither send to it nor listen to it.
+    /// The other replicas neither send to this replica nor accept its writes.
     Removed,
 }
 
@@ -31,32 +34,33 @@ pub enum State {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Member {
-    /// The name of its region.
+    /// The name of the replica's region.
     pub region: String,
-    /// Its stage.
+    /// The replica's stage.
     pub state: State,
-    /// The replica that has invited it.
+    /// The replica that invited this one.
     pub sponsor: MemberId,
 }
 
-/// Every replica that there has been, and whether it is removed.
+/// Every replica that the table has ever had, each with whether it has been removed.
 pub type Roll = BTreeMap<MemberId, bool>;
 
-/// What one replica knows about all.
+/// One replica's knowledge of all replicas of its table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct View {
-    /// The replica itself.
+    /// The replica that holds this view.
     pub own: MemberId,
-    /// All replicas, with this one and the removed ones.
+    /// All replicas, including this one and the removed ones.
     pub members: BTreeMap<MemberId, Member>,
-    /// The earliest time that a new replica may give a write. The others may ignore earlier ones.
+    /// The earliest time that a new replica may use to stamp a write. The other replicas may ignore
+    /// writes with earlier stamps.
     pub earliest: u64,
 }
 
 impl View {
-    /// That of a table which is about to invite its first other region.
+    /// Creates the view of a table that is about to invite its first other region.
     #[must_use]
     pub fn new(own: MemberId, region: String) -> Self {
         Self {
@@ -66,7 +70,7 @@ impl View {
         }
     }
 
-    /// An unknown replica counts as removed.
+    /// Returns the state of a replica. An unknown replica counts as removed.
     #[must_use]
     pub fn state(&self, member: MemberId) -> State {
         self.members.get(&member).map_or(State::Removed, |it| it.state)
@@ -80,7 +84,7 @@ impl View {
             .map(|it| (*it.0, it.1))
     }
 
-    /// See [`Roll`].
+    /// Returns the [`Roll`]: every replica, and whether it has been removed.
     #[must_use]
     pub fn roll(&self) -> Roll {
         self.members.iter().map(|(id, it)| (*id, it.state == State::Removed)).collect()
@@ -96,7 +100,7 @@ impl View {
         self.earliest = self.earliest.max(sealed);
     }
 
-    /// The view with which an invited replica begins, if this is its sponsor's.
+    /// Returns the initial view of the invited replica `member`, if this replica is its sponsor.
     #[must_use]
     pub fn for_invited(&self, member: MemberId) -> Option<Self> {
         self.members
@@ -107,12 +111,13 @@ impl View {
         Some(view)
     }
 
-    /// Moves a replica on to a state, unless it is further already.
+    /// Advances a replica to `state`, unless it is already further along.
     pub fn advance(&mut self, member: MemberId, state: State) {
         self.members.entry(member).and_modify(|it| it.state = it.state.max(state));
     }
 
-    /// Takes in a peer's view. A removed replica could bring in a new one with items that were deleted since.
+    /// Merges a peer's view. The view of a removed replica is ignored, because it could introduce a
+    /// new replica with items that have since been deleted.
     pub fn merge(&mut self, other: &Self) {
         if self.state(other.own) == State::Removed {
             return;
@@ -123,7 +128,8 @@ impl View {
         }
     }
 
-    /// Whether a replica is to be removed if its region, asked under this view, says that it has no such table.
+    /// Returns whether `member` should have a table. If so, and its region answers a request made
+    /// under this view by saying that it has none, the replica is removed.
     #[must_use]
     pub fn expects_table(&self, member: MemberId) -> bool {
         self.members
@@ -135,15 +141,17 @@ impl View {
         member.sponsor == self.own || self.state(member.sponsor) == State::Removed
     }
 
-    /// The new replicas that become active, given the progress of all groups of this one.
+    /// Returns the new replicas that this replica should activate, because all its groups have
+    /// finished copying to them.
     pub fn completed<'v>(&'v self, progress: &'v Progress) -> impl Iterator<Item = MemberId> + 'v {
         let waiting =
             self.peers().filter(|(_, it)| it.state == State::Creating && self.is_in_charge_of(it));
         waiting.map(|it| it.0).filter(|it| progress.copied.contains(it))
     }
 
-    /// The view that tells a new replica that it is active. Its sender does not adopt it: the others hear the news from
-    /// that replica, so no region lists it as active before it takes writes.
+    /// Returns the view that tells a new replica that it is active. The sender does not adopt this
+    /// view itself. All regions learn of the activation from the new replica, so none lists it as
+    /// active before it accepts writes.
     #[must_use]
     pub fn activating(&self, member: MemberId) -> Self {
         let mut view = self.clone();
@@ -165,8 +173,8 @@ impl View {
             || self.peers().any(|it| it.1.state == State::Creating)
     }
 
-    /// Whether this replica could be deleted before any other has heard that `member` is to leave. A client's request to
-    /// remove `member` is refused then.
+    /// Returns whether this replica could be deleted before any other replica has learned that
+    /// `member` is to leave. If so, a client's request to remove `member` is refused.
     #[must_use]
     pub fn may_end_before(&self, member: MemberId) -> bool {
         self.state(self.own) == State::Leaving
@@ -183,13 +191,16 @@ impl View {
         view
     }
 
-    /// The other replicas that nobody has asked to leave.
+    /// Returns the other replicas that have not been asked to leave.
     pub fn staying(&self) -> impl Iterator<Item = (MemberId, &Member)> {
         self.peers().filter(|it| it.1.state < State::Leaving)
     }
 
-    /// The step with which this replica may end. It first completes the replicas that it has invited. One active region
-    /// must have all its writes, and will resend them; a new one would be deleted with them if it were cancelled.
+    /// Returns the step that ends this leaving replica, if it may end now.
+    ///
+    /// The replicas that it has invited must be complete first. Unless no other replica is staying,
+    /// an active replica must also have all its writes, and will resend them. A replica that is
+    /// still being created is not enough, because canceling it would delete those writes.
     #[must_use]
     pub fn departure(&self, progress: &Progress) -> Option<Removal> {
         let is_sponsor =
@@ -202,7 +213,8 @@ impl View {
             .then_some(Removal::Depart(successor))
     }
 
-    /// Whether this replica has a [departure](Self::departure).
+    /// Returns whether this replica may end now, that is, whether it has a
+    /// [departure](Self::departure).
     #[must_use]
     pub fn may_delete(&self, progress: &Progress) -> bool {
         self.departure(progress).is_some()

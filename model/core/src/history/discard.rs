@@ -1,32 +1,33 @@
-//! The one rule for discarding data (`HISTORY-3`).
+//! The single rule that decides whether data may be discarded (`HISTORY-3`).
 
 use super::Era;
 
-/// The reason for which someone wants to discard data, with the facts that decide about it.
+/// A reason for discarding data, with the facts that decide whether it is sufficient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Ground {
-    /// A node gives up its store, by a repair or because it has forgotten data.
+    /// A node wants to discard its store, either for a repair or because it has lost data.
     Replaced {
-        /// How many of the node's groups do not work without it. `None` if nobody can tell.
+        /// The number of the node's groups that cannot work without it, or `None` if that is
+        /// unknown.
         groups_in_need: Option<usize>,
     },
-    /// A client or an operator no longer wants what the archive holds of a table.
+    /// A client or an operator no longer wants a table's archived data.
     Unwanted {
         /// The era in which the archive was last seen to hold nothing that the cluster lacks.
         matched: Era,
         /// The present era.
         present: Era,
     },
-    /// The data has reached its age.
+    /// The data has a limited lifetime.
     Expired {
-        /// When it may go, in milliseconds since 1970.
+        /// The time from which the data may be discarded, in milliseconds since 1970.
         due_ms: u64,
-        /// The time that has certainly come: [`crate::clock::Clock::expiry_ms`].
+        /// The time that has definitely been reached, from [`crate::clock::Clock::expiry_ms`].
         expiry_ms: u64,
     },
 }
 
-/// Whether data may be discarded on this ground.
+/// Returns whether data may be discarded for this reason.
 #[must_use]
 pub fn may_discard(ground: Ground) -> bool {
     match ground {

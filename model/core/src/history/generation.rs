@@ -1,21 +1,23 @@
-//! Generations order the tables of one name without a clock.
+//! Generations, which order the successive tables with the same name without using a clock.
 //!
-//! All tables of a name have the same home group, and that group numbers the tables that it creates. A home group
-//! that has gone back gives out the same numbers again, so each [`Era`] has numbers of its own.
+//! All tables with the same name have the same home group, and that group numbers the tables that
+//! it creates. A home group that was rolled back would assign the same numbers again, so each
+//! [`Era`] has its own numbers.
 
 use super::Era;
 use alloc::collections::BTreeMap;
 
 /// The position of a table among the tables that its home group has created. A later table has a higher generation.
 ///
-/// A table that was created below feature level 8 has none, and is older than every table that has one.
+/// A table that was created below feature level 8 has no generation, and counts as older than every
+/// table that has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Generation {
     /// The era in which the table was created.
     pub era: Era,
-    /// Counts the creations of the home group in that era, from 1.
+    /// The number of the table among those that its home group created in that era, counted from 1.
     pub number: u64,
 }
 
@@ -27,9 +29,11 @@ impl Generation {
     }
 }
 
-/// The creations that a home group has applied: the last number that it has given out in each era.
+/// The table creations that a home group has applied, stored as the last number that it assigned in
+/// each era.
 ///
-/// It outlasts the tables, so it tells a table that the group has deleted from one that the group has never heard of.
+/// This record is kept after the tables are deleted, so it can distinguish a table that the group
+/// has deleted from one that the group has never seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Creations(BTreeMap<Era, u64>);
@@ -41,7 +45,8 @@ impl Creations {
         self.0.last_key_value().map(|(&era, &number)| Generation { era, number })
     }
 
-    /// The generation of the next table. The node that proposes the creation names `era`, and may be behind.
+    /// Returns the generation of the next table. `era` comes from the node that proposes the
+    /// creation, and may be out of date.
     #[must_use]
     pub fn next(&self, era: Era) -> Generation {
         match self.latest() {
@@ -50,7 +55,7 @@ impl Creations {
         }
     }
 
-    /// Records a creation, and with it all earlier ones of its era.
+    /// Records a creation, which implies all earlier creations of the same era.
     pub fn record(&mut self, generation: Generation) {
         let last = self.0.entry(generation.era).or_default();
         *last = generation.number.max(*last);

@@ -1,17 +1,22 @@
-//! The identity of a history, which makes positions comparable. This module is no part of the stable interface.
+//! The identity of a history, which makes positions in it comparable. This module is not part of
+//! the stable interface.
 //!
-//! A position, such as a log index, a revision or a sequence number, means something only within one history. A
-//! restored disk or a recovery starts another history that uses the same positions again. So a log keeps its
-//! [`Runs`], whoever relies on the log keeps a [`Mark`] of it, and a log that does not cover a mark has gone back.
+//! A position, such as a log index, a revision or a sequence number, is meaningful only within one
+//! history. Restoring an old disk or running a recovery starts another history, which reuses the
+//! same positions. To detect that, a log records its [`Runs`], and anyone who relies on the log
+//! keeps a [`Mark`] of it. A log that does not cover a mark has been rolled back.
 //!
-//! Nodes apply this to each other's logs, in [`crate::host::witness`]. A whole cluster applies it to the revisions
-//! of its control plane, as a [`History`]. Each recovery, and each rollback that a mark reveals, begins a new
-//! [`Era`] of the cluster. An era has positions of its own, and what was derived in an earlier era is rebuilt.
+//! Nodes apply this check to each other's logs, in [`crate::host::witness`]. A whole cluster
+//! applies it to the revisions of its control plane, as a [`History`]. Each recovery, and each
+//! rollback that a mark reveals, begins a new [`Era`] of the cluster. Each era has its own range of
+//! positions, and state that was derived in an earlier era is rebuilt.
 //!
 //! * `HISTORY-1` a cache that has just been refreshed holds exactly what its cluster holds.
 //! * `HISTORY-2` an era begins only after a recovery or a rollback.
-//! * `HISTORY-3` data is [discarded](may_discard) only if it is replaced, or unwanted within its own history.
-//! * `HISTORY-4` another cluster's word is taken only within the history that has been relied on.
+//! * `HISTORY-3` data is [discarded](may_discard) only if it is replaced, or unwanted within its
+//!   own history.
+//! * `HISTORY-4` another cluster's answer is trusted only if it comes from the same history that
+//!   was relied on before.
 //! * `FOUND-1` racing initiators [found](founding) at most one cluster.
 
 mod discard;
@@ -26,13 +31,16 @@ pub use runs::{Mark, Runs};
 use crate::control::{Counters, Record, State, Update, Value};
 use alloc::vec::Vec;
 
-/// An era has so many bits of each position to itself.
+/// The number of low bits of a position that count within an era. The remaining high bits hold the
+/// era.
 const POSITION_BITS: u32 = 40;
 
-/// A lost history may have given out node ids that this one does not know. A new era skips at least so many.
+/// The minimum number of node ids that a new era skips, because the lost history may have assigned
+/// ids that this history does not know.
 const UNKNOWN_NODES_MAX: u64 = 32;
 
-/// The number of a stretch of a cluster's history in which nothing is known to have gone back.
+/// The number of an era: a period of a cluster's history in which no rollback is known to have
+/// happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Era(pub u64);
@@ -50,20 +58,22 @@ impl Era {
         Self(self.0.saturating_add(1))
     }
 
-    /// The position below all positions of this era, and above all of earlier eras.
+    /// Returns the position that is below all positions of this era, and above all positions of
+    /// earlier eras.
     #[must_use]
     pub const fn floor(self) -> u64 {
         self.0.saturating_mul(1 << POSITION_BITS)
     }
 
-    /// The same for the ids of partitions, which operators read.
+    /// Returns the lowest partition id of this era. These ids use a decimal scale, because
+    /// operators read them.
     #[must_use]
     pub const fn group_floor(self) -> u64 {
         self.0.saturating_mul(1_000_000)
     }
 
-    /// The update that moves the control plane's state into this era. It gives every value a new version, so that
-    /// nobody mistakes a value for one of the lost history.
+    /// Returns the update that moves the control plane's state into this era. The update gives
+    /// every value a new version, so that no value can be mistaken for one from the lost history.
     #[must_use]
     pub fn begin(self, state: &State) -> Update {
         let Counters { revision: expected, next_node, next_group } = state.counters;
@@ -95,10 +105,11 @@ impl Mark {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct History {
-    /// The id of the era's first run. It tells apart two copies of a cluster that have begun the same era.
+    /// The id of the era's first run. It distinguishes two copies of a cluster that have each begun
+    /// the same era.
     pub branch: u64,
-    /// The id of the last run that began after all nodes had stopped. They may have come back from old disks that
-    /// no mark contradicts.
+    /// The id of the last run that began after all nodes had stopped. After such a cold start, the
+    /// nodes may have come back from old disks without any mark revealing it.
     pub cold_start: u64,
     runs: Runs,
 }
@@ -110,7 +121,8 @@ impl History {
         Era(self.runs.epoch)
     }
 
-    /// Adds the run of a new leader, which has a random id and finds the state at `revision`.
+    /// Adds the run of a new leader. `id` is a random id for the run, and `revision` is the
+    /// revision of the state that the leader found.
     pub fn begin_run(&mut self, id: u64, revision: u64, is_cold_start: bool) {
         if Era::of(revision) > self.era() {
             self.runs = self.runs.renewed(Era::of(revision).0);
@@ -124,32 +136,34 @@ impl History {
         self.runs.begin(id, revision);
     }
 
-    /// The mark for someone who has seen the state at `revision`, which held this history.
+    /// Returns the mark for an observer that has seen the state at `revision`. That state must have
+    /// held this history.
     #[must_use]
     pub fn mark(&self, revision: u64) -> Option<Mark> {
         self.runs.mark(revision)
     }
 
-    /// Returns the era that must begin if a mark shows that the state, which is at `revision`, has gone back.
+    /// Checks a mark against the state, which is at `revision`. If the mark shows that the state
+    /// was rolled back, returns the era that must begin.
     #[must_use]
     pub fn judge(&self, revision: u64, mark: Mark) -> Option<Era> {
         (!self.runs.covers(revision, mark)).then(|| self.era().max(mark.era()).next())
     }
 }
 
-/// What one cluster remembers of another.
+/// One cluster's stored record of another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Acquaintance {
     /// The other cluster's id, folded to 64 bits.
     pub cluster: u64,
-    /// How far its history had come.
+    /// The latest known mark of the other cluster's history.
     pub mark: Mark,
 }
 
 impl Acquaintance {
-    /// Whether an answer comes from the history that this one remembers (`HISTORY-4`). The answering cluster must
-    /// have [judged](History::judge) the remembered mark first.
+    /// Returns whether an answer comes from the same history as this record (`HISTORY-4`). The
+    /// answering cluster must have [judged](History::judge) the stored mark first.
     #[must_use]
     pub fn is_continued_by(self, answer: Self) -> bool {
         self.cluster == answer.cluster && self.mark.era() == answer.mark.era()

@@ -1,31 +1,34 @@
-//! The runs of a log, and the marks by which others notice that the log has gone back.
+//! The runs of a log, and the marks with which others detect that the log was rolled back.
 
 use alloc::vec::Vec;
 
-/// How many runs are remembered. A mark of an earlier one proves nothing.
+/// The number of runs that are kept. A mark of an older run cannot be checked, and is accepted.
 const RUNS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Run {
-    /// Random. Two copies of a disk give their next runs the same number, but not the same id.
+    /// A random id. Two copies of a disk give their next runs the same number, but different ids.
     id: u64,
     /// The end of the log when the run began.
     start: u64,
 }
 
-/// The latest runs of a log. A run is one process of a node, or one leader of a cluster's control plane.
+/// The latest runs of a log. A run is the lifetime of one process of a node, or of one leader of a
+/// cluster's control plane.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Runs {
-    /// Grows when the log is replaced in a safe way, which makes all marks of the old log obsolete.
+    /// A counter that increases when the log is safely replaced, which makes all marks of the old
+    /// log obsolete.
     pub(crate) epoch: u64,
-    /// The number of the first of `latest`.
+    /// The number of the first run in `latest`.
     first: u64,
     latest: Vec<Run>,
 }
 
-/// What someone else remembers of a log: its latest run, and how far it was durable.
+/// An observer's record of a log: the log's latest run, and the position up to which it was
+/// durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Mark {
@@ -36,14 +39,15 @@ pub struct Mark {
 }
 
 impl Runs {
-    /// The runs of a log that safely replaces this one. These runs may be lost or outdated, so `epoch` is the
-    /// highest that anyone else asks for.
+    /// Returns the runs for a log that safely replaces this one. The local runs may be lost or
+    /// outdated, so pass as `epoch` the highest epoch that any peer requires.
     #[must_use]
     pub fn renewed(&self, epoch: u64) -> Self {
         Self { epoch: epoch.max(self.epoch.saturating_add(1)), ..Self::default() }
     }
 
-    /// Adds a run that finds the log ending at `start`. The result must be durable before anyone else sees it.
+    /// Adds a run that begins with the log ending at `start`. The new run must be durable before it
+    /// is shown to anyone else.
     pub fn begin(&mut self, id: u64, start: u64) {
         if self.latest.len() >= RUNS_MAX {
             self.latest.remove(0);
@@ -59,7 +63,8 @@ impl Runs {
         Some(Mark { epoch: self.epoch, number, run, position })
     }
 
-    /// Whether a log that now ends at `end` has held everything up to the mark ever since.
+    /// Returns whether a log that now ends at `end` has kept everything up to the mark ever since
+    /// the mark was taken.
     pub(crate) fn covers(&self, end: u64, mark: Mark) -> bool {
         if mark.epoch != self.epoch {
             return mark.epoch < self.epoch;

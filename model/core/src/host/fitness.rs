@@ -1,13 +1,18 @@
-//! Moves leaders away from a node whose disk is slow, or that has a broken link to another member.
+//! Replica health: moves leaders away from a node whose disk is slow, or that has a broken link to
+//! another member.
 //!
-//! Raft notices neither fault, because heartbeats need no disk and reach a majority. So each node grades its own disk
-//! and its own links, and announces the grades. A leader with a failed grade transfers its group to a member whose
-//! grades are both sound. Any transfer is safe, so these rules are only about progress:
+//! Raft notices neither fault, because heartbeats need no disk and still reach a majority. So each
+//! node measures its own disk and links, and announces a health level (`Grade`) for each. A leader
+//! with a failed level transfers its group to a member whose levels are both sound. Any transfer is
+//! safe, so these rules concern only progress:
 //!
-//! * `FIT-1` leaders do not circle: once disks and links stop changing, the transfers come to an end;
-//! * `FIT-2` disks that become slow together move no leader, because a disk is suspect before it fails;
+//! * `FIT-1` leadership does not move in circles: once disks and links stop changing, the transfers
+//!   stop too;
+//! * `FIT-2` disks that become slow at the same time cause no transfer, because a disk is suspect
+//!   before it counts as failed;
 //! * `FIT-3` a leader does not stay on a failed node while a sound member could be elected;
-//! * `FIT-4` a grade that has failed becomes sound only after a probation without any slow sample.
+//! * `FIT-4` a failed level becomes sound again only after a probation period without any slow
+//!   sample.
 //!
 //! Source: the slow score of `TiKV`.
 
@@ -19,39 +24,40 @@ use crate::quorum::Quorum;
 pub enum Sample {
     /// Nothing is wrong.
     Quick,
-    /// Too slow for a successor, and not slow enough for a transfer.
+    /// Too slow to take over as leader, but not slow enough to give up leadership.
     Middling,
     /// Slow or broken.
     Slow,
 }
 
-/// The state of a disk, or of a node's links. The numbers are the wire form.
+/// The health level of a disk, or of a node's links. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grade {
-    /// The node may take over.
+    /// The node may take over as leader.
     #[default]
     Sound = 0,
-    /// The node keeps its leaders, and gets no further one.
+    /// The node keeps its leaders, but gets no new ones.
     Suspect = 1,
-    /// The node gives up its leaders.
+    /// The node transfers its leaders to other nodes.
     Failed = 2,
 }
 
-/// How quickly a grade changes, in ticks.
+/// The thresholds at which a health level changes, in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Grading {
-    /// By how many the slow samples must outnumber the quick ones. An announcement must arrive sooner.
+    /// The margin by which slow samples must outnumber quick ones for the level to fail. A node's
+    /// announcement must reach its peers in fewer ticks than this.
     pub strikes: u8,
-    /// How many quick samples end a failure.
+    /// The number of quick samples that are needed to recover from a failed level.
     pub probation: u8,
 }
 
-/// Turns samples into a grade.
+/// Derives a health level from a series of samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gauge {
     grade: Grade,
     strikes: u8,
-    /// The quick samples that a failed grade still needs.
+    /// The number of quick samples that are still needed to recover from a failed level.
     probation: u8,
 }
 
@@ -76,24 +82,24 @@ impl Gauge {
         };
     }
 
-    /// The present grade.
+    /// Returns the current health level.
     #[must_use]
     pub const fn grade(self) -> Grade {
         self.grade
     }
 }
 
-/// What a node announces.
+/// The health levels that a node announces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Fitness {
-    /// The grade of its disk.
+    /// The health level of the node's disk.
     pub disk: Grade,
-    /// The grade of its links to the other nodes that run.
+    /// The health level of the node's links to the other running nodes.
     pub links: Grade,
 }
 
 impl Fitness {
-    /// Whether the node may be given a leader, by a transfer for any reason that can wait.
+    /// Returns whether the node may be the target of a leadership transfer that is not urgent.
     #[must_use]
     pub fn may_take_over(self) -> bool {
         self.disk == Grade::Sound && self.links == Grade::Sound
@@ -103,24 +109,25 @@ impl Fitness {
 /// Another voter of a group, as its leader sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Voter {
-    /// Its slot.
+    /// The voter's slot.
     pub slot: ReplicaId,
-    /// What its node has announced, unless that node is out of reach.
+    /// The health that the voter's node has announced, or `None` if that node is unreachable.
     pub fitness: Option<Fitness>,
-    /// Whether it is a storage replica that has every committed entry.
+    /// Whether the voter is a storage replica that has every committed entry.
     pub is_current: bool,
-    /// Whether the link between it and the leader is broken.
+    /// Whether the link between the voter and the leader is broken.
     pub is_cut_off: bool,
 }
 
-/// Returns the voter to which a leader should transfer its group, if it should. Earlier voters are preferred.
+/// Returns the voter to which a leader should transfer its group, or `None` if it should keep
+/// leading. Voters that come earlier in `others` are preferred.
 #[must_use]
 pub fn successor(own: Fitness, others: &[Voter]) -> Option<ReplicaId> {
     let is_cut_off = own.links == Grade::Failed && others.iter().any(|it| it.is_cut_off);
     if own.disk != Grade::Failed && !is_cut_off {
         return None;
     }
-    // If no quorum can do without a failed disk, no leader could commit sooner.
+    // If every quorum includes a failed disk, another leader could not commit any faster.
     let voters = others.iter().filter_map(|it| it.fitness).chain([own]);
     let sound = voters.filter(|it| it.disk != Grade::Failed).count();
     if !Quorum::both_are_met_by_count(sound, others.len() + 1) {

@@ -1,16 +1,23 @@
-//! The members of a group that manages itself, as part of that group's replicated state.
+//! The member table of a group that manages its own membership. The table is part of that group's
+//! replicated state.
 //!
-//! The table issues the group's [`PeerList`], as the control plane does for the database. Members have ids of 63 bits
-//! that are never reused, and each holds one of Raft's few slots for its life. A member joins with [`Edit::Admit`],
-//! before Raft adds it. It leaves with [`Edit::Retire`], then Raft's removal, and then [`Edit::Unlist`]. Its slot is
-//! held back until [`Edit::Release`]. A voter becomes a learner with [`MemberTable::demote`] and then Raft's removal,
-//! and keeps its slot. Until Raft has removed a voter, [`MemberTable::reinstate`] cancels either change.
+//! The table issues the group's [`PeerList`], as the control plane does for the database. Members
+//! have 63-bit ids that are never reused, and each member holds one of Raft's few slots for as long
+//! as it exists.
+//!
+//! * A member joins with [`Edit::Admit`], and Raft then adds it.
+//! * A member leaves in three steps: [`Edit::Retire`], Raft's removal, and [`Edit::Unlist`]. Its
+//!   slot cannot be reused until [`Edit::Release`].
+//! * A voter becomes a learner with [`MemberTable::demote`], followed by Raft's removal. It keeps
+//!   its slot.
+//! * Until Raft has removed a voter, [`MemberTable::reinstate`] cancels its departure or demotion.
 //!
 //! Invariants:
-//! * `SLOT-1` a slot gets a new holder only once no member's log names it for the previous one. A new member would
-//!   otherwise replay an old configuration, and take itself for a voter of it.
+//! * `SLOT-1` a slot gets a new holder only once no member's log still uses it for the previous
+//!   holder. Otherwise a new member would replay an old configuration and conclude that it is a
+//!   voter in it.
 //! * `SLOT-2` every voter is listed.
-//! * `PENDING-1` whatever changes are pending, some member is meant to vote.
+//! * `PENDING-1` whatever changes are pending, at least one member is meant to remain a voter.
 //! * `PENDING-2` a member that Raft has removed while it was leaving never returns.
 
 use super::peer_list::{Member, NodeId, PeerList};
@@ -19,10 +26,10 @@ use crate::ids::{LogIndex, ReplicaId};
 use crate::quorum::ReplicaSet;
 use alloc::collections::{BTreeMap, BTreeSet};
 
-/// A recovery skips this many versions, which the lost members may have issued.
+/// The number of versions that a recovery skips, because the lost members may have issued them.
 const SKIPPED_VERSIONS: u64 = 1 << 32;
 
-/// What a listed member is meant to be. Raft's configuration follows later.
+/// The intended role of a listed member. Raft's configuration is changed to match it later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Standing {
@@ -30,7 +37,7 @@ pub enum Standing {
     Voter,
     /// A lasting learner.
     Learner,
-    /// No member.
+    /// A member that is being removed.
     Leaving,
 }
 
@@ -42,9 +49,9 @@ pub enum Edit {
     Admit {
         /// The member.
         node: NodeId,
-        /// The id of its store.
+        /// The id of the member's store.
         store: u64,
-        /// Whether it is to vote.
+        /// Whether the member should become a voter.
         votes: bool,
     },
     /// Marks a member as leaving.
@@ -53,23 +60,23 @@ pub enum Edit {
     Unlist(NodeId),
     /// Frees the slots of the members that were unlisted up to an entry. See [`MemberTable::release`].
     Release {
-        /// The version of the peer list whose members were asked.
+        /// The version of the peer list whose members were asked where their logs start.
         version: u64,
-        /// No log of those members holds this entry any more.
+        /// The entry up to which all those members have trimmed their logs.
         upto: LogIndex,
     },
-    /// Gives up all other members, after a recovery has made this one the only voter.
+    /// Drops all other members as lost, after a recovery has made this member the only voter.
     KeepOnly(NodeId),
 }
 
 /// Why an edit has had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EditRefusal {
-    /// A member that has left or is leaving has this id.
+    /// The id belongs to a member that has left or is leaving.
     UsedId,
     /// No member has or had this id.
     UnknownId,
-    /// A voter cannot become a learner.
+    /// The member is a voter, and cannot be admitted as a learner.
     Votes,
     /// Every slot is taken or held back.
     NoFreeSlot,
@@ -79,28 +86,30 @@ pub enum EditRefusal {
     Outdated,
 }
 
-/// See the module's documentation.
+/// The members of a self-managed group, with their slots. See the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemberTable {
     /// The version of the peer list.
     version: u64,
-    /// The initial voters. Their slots are never reused, because an empty log stands for that configuration.
+    /// The initial voters. Their slots are never reused, because an empty log implies the initial
+    /// configuration.
     founders: ReplicaSet,
     /// The slots for new members, whether free or not.
     slots: ReplicaSet,
     listed: BTreeMap<NodeId, (Member, Standing)>,
-    /// The slots of former members, each with the entry that unlisted its member.
+    /// The slots of former members that cannot be reused yet, each with the index of the entry that
+    /// unlisted its member.
     held_back: BTreeMap<ReplicaId, LogIndex>,
     former: BTreeSet<NodeId>,
-    /// The former members that a recovery has given up.
+    /// The former members that a recovery has declared lost.
     lost: BTreeSet<NodeId>,
 }
 
 impl MemberTable {
-    /// The table of a group in which each member has so far held the slot of its own id. `members` are all that the
-    /// group has had up to the entry `index`, of which `retired` have left or are leaving. New members get the slots
-    /// below `slots_end`.
+    /// Creates the table for a group in which each member's slot has so far been equal to its id.
+    /// `members` are all members that the group has had up to the entry `index`, and `retired` are
+    /// those that have left or are leaving. New members get slots below `slots_end`.
     #[must_use]
     pub fn new(
         (founders, slots_end): (ReplicaSet, ReplicaId),
@@ -121,7 +130,7 @@ impl MemberTable {
         table
     }
 
-    /// Applies the entry `index`, under the configuration `voters`.
+    /// Applies the edit in the entry at `index`. `voters` is the Raft configuration at that entry.
     ///
     /// # Errors
     /// When the edit has no effect and is no repetition.
@@ -169,7 +178,8 @@ impl MemberTable {
         Ok(())
     }
 
-    /// Marks a member as a learner, under the configuration `voters`. Repeating the call changes nothing.
+    /// Marks a member as a learner. `voters` is the current Raft configuration. Repeating the call
+    /// changes nothing.
     ///
     /// # Errors
     /// When the member is not listed or is leaving, or when no other voter would stay.
@@ -195,7 +205,8 @@ impl MemberTable {
         Ok(())
     }
 
-    /// Raises the version, because something that is spread together with the table has changed.
+    /// Increments the version. Call this when other data that is distributed with the table has
+    /// changed.
     pub fn raise_version(&mut self) {
         self.version += 1;
     }
@@ -248,8 +259,9 @@ impl MemberTable {
         }
     }
 
-    /// The edit that frees slots, if any can be freed (`SLOT-1`). `log_start` says up to which entry a member has
-    /// durably trimmed its log. A member may answer only once it holds this peer list durably.
+    /// Returns the edit that frees held-back slots, if any can be freed (`SLOT-1`). `log_start`
+    /// returns the entry up to which a member has durably trimmed its log. A member may report that
+    /// entry only once it durably holds this peer list.
     #[must_use]
     pub fn release(&self, log_start: impl Fn(NodeId) -> LogIndex) -> Option<Edit> {
         let upto = self.listed.keys().map(|&node| log_start(node)).min()?;
@@ -264,7 +276,8 @@ impl MemberTable {
         taken.chain(self.held_back.keys().copied()).fold(self.slots, ReplicaSet::without)
     }
 
-    /// The entry that every log must have trimmed for all held-back slots to be released, if there are any.
+    /// Returns the entry up to which every log must be trimmed before all held-back slots can be
+    /// released, or `None` if no slot is held back.
     #[must_use]
     pub fn held_back_upto(&self) -> Option<LogIndex> {
         self.held_back.values().copied().max()
@@ -287,7 +300,7 @@ impl MemberTable {
         self.former.contains(&node)
     }
 
-    /// The members that a recovery has given up. Nothing that they send may be heard.
+    /// Returns the members that a recovery has declared lost. All their messages must be ignored.
     #[must_use]
     pub fn lost(&self) -> &BTreeSet<NodeId> {
         &self.lost
@@ -299,7 +312,7 @@ impl MemberTable {
         self.version
     }
 
-    /// Which member holds which slot.
+    /// Returns the peer list, which says which member holds which slot.
     #[must_use]
     pub fn peer_list(&self) -> PeerList {
         let founders = Membership { voters: self.founders, log_replicas: ReplicaSet::default() };

@@ -10,19 +10,21 @@
 //!    differ, the two nodes exchange their lists.
 //! 5. [`sleep::Sleep::on_message`] wakes the replica if it sleeps, and Raft gets the message.
 //!
-//! A replica starts when its parent forks it ([`Registry::fork`]), or empty on the control plane's order
-//! ([`Registry::assign`]). A peer list without it removes it. These rules hold no items and do no I/O: the
-//! `Host` of `ringleader-replica` runs them.
+//! A replica starts either when its parent forks it ([`Registry::fork`]), or empty on the control
+//! plane's order ([`Registry::assign`]). It is removed when it receives a peer list that does not
+//! include it. The code in this module holds no items and does no I/O. The `Host` of
+//! `ringleader-replica` drives it.
 
 #[doc(hidden)]
 pub mod fitness;
-// For embedded clusters and their model. It is no part of the stable interface.
+// Public only for embedded clusters and their model. The module is not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod member_table;
 mod peer_list;
 mod registry;
 pub mod sleep;
-// For the node and its model. It is no part of the stable interface.
+// Public only for the node and its model. The module is not part of the stable interface.
 #[doc(hidden)]
 pub mod witness;
 

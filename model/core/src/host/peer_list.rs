@@ -6,7 +6,8 @@ use crate::quorum::ReplicaSet;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// A node of a cluster. A node that the configuration lists has its replica id, which is below 64.
+/// The id of a node in a cluster. A node that is listed in the configuration file uses its replica
+/// id, which is below 64.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct NodeId(pub u64);
@@ -58,14 +59,15 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// The address of a replica within its group. A slot may be reused, a serial number never.
+/// The peer id: the address of a replica within its group. A slot may be reused, but a serial
+/// number never is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct PeerId {
     /// The replica's id in Raft.
     pub slot: ReplicaId,
-    /// 0 for a configured node's replica of a home group.
+    /// The member's serial number. It is 0 for a configured node's replica of a home group.
     pub serial: u64,
 }
 
@@ -84,16 +86,16 @@ impl PeerId {
 pub struct Member {
     /// The replica's id in Raft.
     pub slot: ReplicaId,
-    /// Its node.
+    /// The replica's node.
     pub node: NodeId,
-    /// The id of that node's store. A node that has lost its data has another one.
+    /// The id of that node's store. A node that has lost its data gets a new store id.
     pub store: u64,
-    /// Grows with each member that the group gets.
+    /// The member's serial number, which increases with each member that is added to the group.
     pub serial: u64,
 }
 
 impl Member {
-    /// The slots from here on are for log replicas, and those below for storage replicas.
+    /// The first slot for log replicas. Lower slots are for storage replicas.
     pub const FIRST_LOG_SLOT: ReplicaId = ReplicaId(32);
 
     /// The member with these fields.
@@ -102,21 +104,22 @@ impl Member {
         Self { slot, node, store, serial }
     }
 
-    /// Its address within the group.
+    /// Returns the member's peer id, its address within the group.
     #[must_use]
     pub const fn seat(self) -> PeerId {
         PeerId::new(self.slot, self.serial)
     }
 
-    /// Whether its slot is for a log replica. The kind of a member with serial number 0 is in the
-    /// configuration instead.
+    /// Returns whether the member's slot is in the range for log replicas. This does not apply to a
+    /// member with serial number 0, whose kind is set in the configuration instead.
     #[must_use]
     pub fn is_log_replica(self) -> bool {
         self.slot >= Self::FIRST_LOG_SLOT
     }
 }
 
-/// Which node holds which slot of a group. Who votes is decided by the group's log, not by its peer list.
+/// A group's peer list, which says which node holds which slot. It does not say which members vote:
+/// the group's log decides that.
 ///
 /// The issuer of peer lists keeps three rules:
 /// * `ROSTER-1` a member is listed before it is added, and until its removal is committed.
@@ -127,8 +130,8 @@ impl Member {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct PeerList {
-    /// Grows with each change, from 1. Version 0 stands for a home group without a peer list, in which slot
-    /// `n` is node `n`.
+    /// The version, which starts at 1 and increases with each change. Version 0 stands for a home
+    /// group without a peer list, in which slot `n` is held by node `n`.
     pub version: u64,
     /// The holders of slots.
     pub members: Vec<Member>,
@@ -138,13 +141,13 @@ pub struct PeerList {
 }
 
 impl PeerList {
-    /// The peer list of a group that is no home group.
+    /// Creates the peer list of a group that is not a home group.
     #[must_use]
     pub fn new(version: u64, members: Vec<Member>) -> Self {
         Self { version, members, founders: Membership::default() }
     }
 
-    /// The same peer list for a home group with this initial configuration.
+    /// Returns this peer list with the initial configuration of a home group added.
     #[must_use]
     pub fn with_founders(self, founders: Membership) -> Self {
         Self { founders, ..self }
@@ -178,7 +181,8 @@ impl PeerList {
         }
     }
 
-    /// Whether it has a version, and no slot is out of range, and no slot or node is listed twice.
+    /// Returns whether the list is valid: its version is not 0, every slot is in range, and no slot
+    /// or node is listed twice.
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let is_valid = |(at, member): (usize, &Member)| {
@@ -196,7 +200,7 @@ impl PeerList {
 pub struct Birth {
     /// The new group.
     pub group: GroupId,
-    /// Its first peer list. Every member votes.
+    /// The new group's first peer list. Every member is a voter.
     pub roster: PeerList,
     /// The parent's configuration for which the peer list was chosen.
     pub expected: Membership,
@@ -209,8 +213,9 @@ impl Birth {
         Self { group, roster, expected }
     }
 
-    /// Whether the entry takes effect under the configuration `members`. Under another one than expected,
-    /// the child's members might never apply the entry, and its data would be lost.
+    /// Returns whether the fork takes effect when the parent's configuration is `members`. That
+    /// must be the expected configuration. Otherwise the child's members might never apply the
+    /// fork, and the child's data would be lost.
     #[must_use]
     pub fn is_allowed_under(&self, members: Membership) -> bool {
         members == self.expected

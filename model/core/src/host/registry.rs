@@ -4,14 +4,14 @@
 //! stop a removed replica at once.
 //!
 //! Invariants:
-//! * `REGISTRY-1` a replica starts at most once: nothing resets it, and a tombstone keeps it from coming
-//!   back. A second start would forget its votes.
-//! * `REGISTRY-2` a replica starts only in the store that its peer list names. Another store of the same node
-//!   knows nothing of the replica's votes.
-//! * `REGISTRY-3` a replica that is created empty is outside its initial configuration, so it does not
-//!   campaign before it has the group's state.
-//! * `REGISTRY-4` a message reaches a replica only if its peer list names both peer ids. So the holders of a
-//!   reused slot are never taken for each other.
+//! * `REGISTRY-1` a replica starts at most once: it is never reset, and after its removal a
+//!   tombstone keeps it from coming back. A second start would lose its votes.
+//! * `REGISTRY-2` a replica starts only in the store that its peer list names. Another store of the
+//!   same node has no record of the replica's votes.
+//! * `REGISTRY-3` a replica that is created empty is not in its own initial configuration, so it
+//!   does not campaign before it has the group's state.
+//! * `REGISTRY-4` a message reaches a replica only if the replica's peer list has the peer ids of
+//!   both the sender and the receiver. So two holders of a reused slot are never confused.
 //!
 //! Source: the replica tombstones of `CockroachDB` (`docs/RFCS/20150729_replica_tombstone.md`).
 
@@ -23,16 +23,18 @@ use crate::quorum::ReplicaSet;
 use alloc::collections::BTreeMap;
 use core::fmt;
 
-/// How a replica came to be.
+/// How a replica was created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Origin {
-    /// It belongs to a home group, and the node's configuration describes it.
+    /// The replica belongs to a home group, and is described by the node's configuration.
     Configured,
-    /// Its parent's replica on this node gave it its state. This is the initial configuration.
+    /// The replica got its state from its parent's replica on this node. The value is its initial
+    /// configuration.
     Forked(Membership),
-    /// It was created without a state. This initial configuration does not include it.
+    /// The replica was created without any state. The value is its initial configuration, which
+    /// does not include the replica itself.
     Empty(Membership),
 }
 
@@ -41,11 +43,11 @@ pub enum Origin {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Record {
-    /// Its address within its group.
+    /// The replica's peer id, its address within its group.
     pub seat: PeerId,
-    /// How it came to be.
+    /// How the replica was created.
     pub origin: Origin,
-    /// The latest peer list that it knows.
+    /// The latest peer list that the replica has received.
     pub roster: PeerList,
 }
 
@@ -53,15 +55,16 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Admission {
-    /// Raft gets the message.
+    /// Whether the message is passed to Raft.
     pub delivers: bool,
-    /// The two peer lists differ, so the receiver answers with its own. A node that gets an older peer list answers
-    /// with the newer one.
+    /// Whether the receiver answers with its own peer list, because the two versions differ. A node
+    /// that receives an older peer list answers with its newer one.
     pub sends_roster: bool,
 }
 
 impl Record {
-    /// Judges a message from the peer id `from` on `node`, whose sender has the peer list `version`.
+    /// Decides what to do with a message from peer id `from` on `node` to peer id `to`. `version`
+    /// is the version of the sender's peer list.
     #[must_use]
     pub fn admit(&self, node: NodeId, from: PeerId, to: PeerId, version: u64) -> Admission {
         let holder = self.roster.in_slot(from.slot);
@@ -70,7 +73,8 @@ impl Record {
         Admission { delivers: is_listed && is_for_us, sends_roster: version != self.roster.version }
     }
 
-    /// The replica's Raft configuration, given that of the node's home groups.
+    /// Builds the replica's Raft configuration, based on `home`, the configuration of the node's
+    /// home groups.
     #[must_use]
     pub fn config(&self, home: &Config) -> Config {
         let id = self.seat.slot;
@@ -84,8 +88,9 @@ impl Record {
         }
     }
 
-    /// What the replica's log holds at its first start. A forked log begins after entry 1, as if with a
-    /// snapshot: otherwise an empty member would replay the log and lack the inherited state.
+    /// Returns the replica's log for its first start. A forked replica's log begins after entry 1,
+    /// as if it had installed a snapshot. Otherwise an empty member would catch up by replaying the
+    /// log, and would lack the state inherited from the parent.
     #[must_use]
     pub fn first_log<C: Clone>(&self) -> Durable<C> {
         let mut durable = Durable::default();
@@ -98,14 +103,14 @@ impl Record {
     }
 }
 
-/// What a node knows about its part in one group.
+/// A node's registry entry for one group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Registered {
-    /// It holds a replica.
+    /// The node holds a replica of the group.
     Replica(Record),
-    /// It has held the replica with this serial number.
+    /// The node used to hold the replica with this serial number.
     Tombstone(u64),
 }
 
@@ -122,15 +127,16 @@ impl Registered {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Assigned {
-    /// The replica that the node held is removed, with its data.
+    /// Whether the replica that the node held is removed, together with its data.
     pub removes: bool,
-    /// The node holds a new, empty replica.
+    /// Whether a new, empty replica is created.
     pub creates: bool,
-    /// The group's entry in the registry has changed.
+    /// Whether the group's entry in the registry has changed.
     pub changes: bool,
 }
 
-/// Why a node refuses a peer list, or to create a replica. Nothing has changed.
+/// The reason why a node refuses to accept a peer list or to create a replica. The registry is left
+/// unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -143,7 +149,8 @@ pub enum AssignRefusal {
     OtherStore,
     /// This node has held that replica, or holds a later one.
     Superseded,
-    /// The replica would be inside its initial configuration, or have none.
+    /// The new replica would be a member of its own initial configuration, or would have no initial
+    /// configuration.
     NoInitialConfiguration,
     /// This node has a fixed set of groups.
     FixedGroups,
@@ -175,8 +182,8 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// The registry with the stored entries. A configured node also holds each of the first `home_groups`
-    /// groups for which nothing is stored.
+    /// Builds the registry from the stored entries. A configured node also gets a replica of each
+    /// of the first `home_groups` groups that has no stored entry.
     #[must_use]
     pub fn recover(
         node: NodeId,
@@ -215,8 +222,9 @@ impl Registry {
         self.groups.keys().filter_map(|&group| Some((group, self.record(group)?)))
     }
 
-    /// A replica of this node has applied a fork. Returns whether the child starts here with the state that
-    /// the fork gave it. If not, the driver deletes that state.
+    /// Registers the child of a fork that a replica on this node has applied. Returns whether the
+    /// child starts here with the state that the fork gave it. If not, the driver deletes that
+    /// state.
     ///
     /// A node that has held the group before does not start the child, unless a recovery has given the new replica a
     /// serial number of a later [`Era`]. That replica replaces the earlier one, which the driver then deletes.
@@ -232,8 +240,9 @@ impl Registry {
         true
     }
 
-    /// Starts a group again whose state is lost, with this node as its only member. The new replica replaces any
-    /// other, and has `version` as its serial number too. Returns false if this was done before.
+    /// Recreates a group whose state is lost, with this node as its only member. The new replica
+    /// replaces any existing one, and uses `version` as both its peer list version and its serial
+    /// number. Returns false if this was already done.
     #[doc(hidden)]
     pub fn recreate(&mut self, group: GroupId, version: u64) -> bool {
         if self.groups.get(&group).is_some_and(|it| it.serial() >= version) {
@@ -249,9 +258,9 @@ impl Registry {
         true
     }
 
-    /// Takes a peer list from the control plane or from a peer. Only the control plane sets `create`, which
-    /// makes an empty replica if the node lacks the one that the peer list names. Repeating a call changes
-    /// nothing.
+    /// Applies a peer list from the control plane or from a peer. If `create` is set and the node
+    /// lacks the replica that the list names, creates that replica empty. Only the control plane
+    /// sets `create`. Repeating a call changes nothing.
     ///
     /// # Errors
     /// If the peer list is malformed, or the replica must not be created.
@@ -281,7 +290,8 @@ impl Registry {
         Ok(Assigned { removes, creates: create && !is_held, changes: true })
     }
 
-    /// Every change of the registry goes through here.
+    /// Stores a group's entry and asserts the invariants. Every change to the registry goes through
+    /// this function.
     fn set(&mut self, group: GroupId, entry: Registered) {
         let last_serial = self.groups.get(&group).map(Registered::serial);
         match (self.record(group), &entry) {

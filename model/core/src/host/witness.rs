@@ -1,17 +1,23 @@
-//! Detects a node that has forgotten data: one that starts from an old copy of its disk, or from an empty one.
+//! Data-loss detection: finds a node that has lost data because it started from an old copy of its
+//! disk, or from an empty disk.
 //!
-//! Every vote, acknowledgement and dot rests on a record in the node's log. A *run* is one process of a node.
+//! Every vote, acknowledgement and dot depends on a record in the node's log, so it is enough to
+//! check that the log has not been rolled back. A *run* is the lifetime of one process of a node.
 //!
-//! 1. Before a node connects, it adds its run to the [`Runs`] on its disk, with the end of its log.
-//! 2. Each connection begins with a [`Greeting`]: the sender's runs, and its [`Mark`] of the receiver.
-//! 3. Ahead of any other message the sender says how far its log is durable, and the receiver raises its mark.
-//! 4. A node whose runs do not cover a mark has forgotten data.
+//! 1. Before a node connects to any peer, it adds its new run, with the current end of its log, to
+//!    the [`Runs`] on its disk.
+//! 2. Each connection begins with a [`Greeting`], which holds the sender's runs and the sender's
+//!    [`Mark`] of the receiver.
+//! 3. Before any other message, the sender reports how far its log is durable, and the receiver
+//!    advances its mark of the sender.
+//! 4. A node whose runs do not cover a peer's mark has lost data.
 //!
 //! Invariants:
-//! * `WITNESS-1` a node takes no message from a peer that has forgotten what it told this node.
-//! * `WITNESS-2` a node takes part in nothing until each peer has greeted it or is unreachable, and never again
-//!   once a greeting shows that it has forgotten data.
-//! * `WITNESS-3` a node with all its data is never taken for one that has forgotten some.
+//! * `WITNESS-1` a node accepts no message from a peer that has lost data that it had reported to
+//!   this node.
+//! * `WITNESS-2` a node takes part in nothing until each peer has greeted it or is unreachable. It
+//!   stops for good once a greeting shows that it has lost data.
+//! * `WITNESS-3` a node that has all its data is never mistaken for one that has lost some.
 
 use super::NodeId;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -23,19 +29,21 @@ pub use crate::history::{Mark, Runs};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Greeting {
     runs: Runs,
-    /// What the sender remembers of the receiver.
+    /// The sender's mark of the receiver's log.
     mark: Option<Mark>,
 }
 
 impl Greeting {
-    /// The id of the sender's run. A node that has never had room to store one has none.
+    /// Returns the id of the sender's run, or `None` if the sender has never had the disk space to
+    /// store a run.
     #[must_use]
     pub fn run(&self) -> Option<u64> {
         self.runs.mark(0).map(|it| it.run)
     }
 }
 
-/// One node's part: it checks itself against its peers' marks, and them against its own.
+/// One node's data-loss detector. It checks the node's own log against its peers' marks, and the
+/// peers' logs against its own marks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Witness {
     runs: Runs,
@@ -59,20 +67,22 @@ impl Witness {
         self.awaited.is_empty() && self.contradicted_by.is_none()
     }
 
-    /// The peer that has shown that this node has forgotten data.
+    /// Returns the peer whose greeting has shown that this node has lost data, if any.
     #[must_use]
     pub fn contradicted_by(&self) -> Option<NodeId> {
         self.contradicted_by
     }
 
-    /// The marks of the peers. They may be stored late: an older mark only detects less.
+    /// Returns this node's marks of its peers. They need not be stored promptly, because an older
+    /// mark is still safe and merely detects less.
     #[must_use]
     pub fn marks(&self) -> &BTreeMap<NodeId, Mark> {
         &self.marks
     }
 
-    /// An epoch with which this node accepts a new log of a peer (`WITNESS-3`). The time also orders that log after
-    /// those that only other nodes have seen.
+    /// Returns an epoch with which this node will accept a new log of the peer `of` (`WITNESS-3`).
+    /// The epoch is at least the current time, so that it is also higher than epochs that only
+    /// other nodes have seen.
     #[must_use]
     pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
         unix_ms.max(self.marks.get(&of).map_or(0, |it| it.epoch.saturating_add(1)))
@@ -84,14 +94,16 @@ impl Witness {
         Greeting { runs: self.runs.clone(), mark: self.marks.get(&to).copied() }
     }
 
-    /// Returns whether the other messages on this connection may be taken (`WITNESS-1`).
+    /// Handles a peer's greeting, and returns whether the other messages on this connection may be
+    /// accepted (`WITNESS-1`).
     pub fn on_greeting(&mut self, from: NodeId, greeting: &Greeting) -> bool {
         self.awaited.remove(&from);
         if greeting.mark.is_some_and(|it| !self.runs.covers(self.end, it)) {
             self.contradicted_by.get_or_insert(from);
         }
         let (known, epoch) = (self.marks.get(&from), greeting.runs.epoch);
-        // A position on another connection may have overtaken the greeting, so only the sender checks its log's end.
+        // Do not check the end of the peer's log, because a later position on another connection
+        // may have overtaken the greeting. The peer checks that end itself.
         if known.is_some_and(|&it| !greeting.runs.covers(u64::MAX, it)) {
             return false;
         }
@@ -100,14 +112,14 @@ impl Witness {
         true
     }
 
-    /// A run of a peer says that its log is durable up to a position.
+    /// Records that a run of a peer has reported its log as durable up to `position`.
     pub fn on_position(&mut self, from: NodeId, run: u64, position: u64) {
         if let Some(mark) = self.marks.get_mut(&from).filter(|it| it.run == run) {
             mark.position = mark.position.max(position);
         }
     }
 
-    /// This node's log is durable up to a position.
+    /// Records that this node's log is durable up to `position`.
     pub fn on_durable(&mut self, position: u64) {
         self.end = self.end.max(position);
     }

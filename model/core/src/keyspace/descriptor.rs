@@ -7,7 +7,8 @@ use super::range::{KeyRange, Token};
 use crate::host::GroupId;
 use core::fmt;
 
-/// How often a key's ownership has changed. Grows with each split of the partition that owns the key.
+/// The version of a key's ownership. It increases with each split of the partition that owns the
+/// key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Epoch(pub u64);
@@ -25,9 +26,10 @@ impl Epoch {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Descriptor {
-    /// Its tokens.
+    /// The tokens that the partition owns.
     pub range: KeyRange,
-    /// Grows with each split, so the later of two descriptors that share a token has the higher epoch.
+    /// The epoch, which increases with each split. Of two descriptors that share a token, the later
+    /// one has the higher epoch.
     pub epoch: Epoch,
 }
 
@@ -36,7 +38,7 @@ pub struct Descriptor {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum SplitRefusal {
-    /// The split was meant for another epoch: it is repeated or late.
+    /// The split was meant for another epoch, so it is a duplicate or has arrived late.
     Epoch,
     /// One half would be empty.
     EmptyHalf,
@@ -67,7 +69,7 @@ impl Descriptor {
         self.range.contains(token)
     }
 
-    /// The left half, which ends with the token `last`, and the right half.
+    /// Splits the descriptor after the token `last`, and returns the left and the right half.
     ///
     /// # Errors
     /// If the epoch is not the expected one, or a half would be empty.
@@ -81,11 +83,12 @@ impl Descriptor {
     }
 }
 
-/// Whether a node must wait for its storage replica of a parent to fork `child`, instead of creating an
-/// empty replica of it (`SPLIT-3`). `last_child` is the last group that this replica's state has forked.
+/// Returns whether a node must wait for its storage replica of the parent to fork `child`, instead
+/// of creating an empty replica of `child` (`SPLIT-3`). `last_child` is the last group that the
+/// parent's replica has forked.
 ///
-/// A fork that finds an empty replica drops the child's items. If that happened on every node, because the
-/// parent's replicas were slow or had restarted, the items would be lost.
+/// A fork that finds an empty replica already in place drops the child's items. If that happened on
+/// every node, because the parent's replicas were slow or had restarted, the items would be lost.
 #[must_use]
 pub fn awaits_fork(child: GroupId, last_child: Option<GroupId>) -> bool {
     last_child.is_none_or(|last| last < child)

@@ -1,12 +1,12 @@
 //! Partitioning and routing: which partition owns a key, and how a request finds it during splits.
 //!
 //! The hash of a partition key is a *token*. A *partition* owns a [`range`] of tokens, and is one
-//! replication group. Its [`Descriptor`] says what it owns and how a split divides that. A partition
-//! refuses a token that it does not own, and names its children. So a router's stale cache
-//! ([`Owners`]) costs a redirect, and never a wrong answer. [`crate::host`] starts and moves the
-//! replicas. [`ring`] places tokens on nodes.
+//! replication group. Its [`Descriptor`] says which tokens it owns and how a split divides them. A
+//! partition refuses a request for a token that it does not own, and names its children. So a stale
+//! cache in a router ([`Owners`]) can cause a redirect, but never a wrong answer. [`crate::host`]
+//! starts and moves the replicas. [`ring`] places tokens on nodes.
 //!
-//! A split, and a router that learns of it:
+//! This example splits a partition, and shows how a router learns of the split:
 //!
 //! ```
 //! use ringleader_core::host::GroupId;

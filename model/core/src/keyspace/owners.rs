@@ -1,11 +1,12 @@
 //! A router's cache of which group owns which tokens of one table or global index.
 //!
-//! Every split raises the epoch of the tokens that it concerns. So for each token the cache keeps the owner
-//! with the highest epoch that it has heard of, in whatever order the news arrives. Any part may be stale: a
-//! group that does not own a token refuses it, and names its own range and its children.
+//! Every split raises the epoch of the affected tokens. So for each token, the cache keeps the
+//! owner with the highest epoch that it has seen, regardless of the order in which updates arrive.
+//! Any part of the cache may be stale: a group that does not own a token refuses the request, and
+//! names its own range and its children.
 //!
 //! * `MAP-1` the cache names an owner for every token.
-//! * `MAP-2` what it knows of a token never gets older.
+//! * `MAP-2` a token's owner is never replaced by an owner of an older epoch.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, section 6.1.
 
@@ -18,7 +19,8 @@ use alloc::collections::BTreeMap;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Owners {
     root: GroupId,
-    /// By the first token of each range; a range ends where the next one begins.
+    /// The owner of each range, keyed by the range's first token. A range ends where the next one
+    /// begins.
     by_first: BTreeMap<Token, (Epoch, GroupId)>,
 }
 
@@ -49,7 +51,8 @@ impl Owners {
         ranges.filter_map(|((first, owner), last)| Some((KeyRange::new(*first, last)?, owner.1)))
     }
 
-    /// Takes in that `group` has or had this descriptor. Returns whether anything was new.
+    /// Records that `group` has, or once had, this descriptor. Returns whether the owner or epoch
+    /// of any token changed.
     pub fn learn(&mut self, Descriptor { range, epoch }: Descriptor, group: GroupId) -> bool {
         let after = range.last().0.checked_add(1).map(Token);
         for first in [Some(range.first()), after].into_iter().flatten() {
@@ -73,7 +76,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Splits a range a few times, and tells a cache of every state that any partition was in.
+        /// Splits a range a few times, and feeds every descriptor that any partition has had to a
+        /// cache, in random order.
         #[test]
         fn news_in_any_order_leads_to_the_present_owners(
             points in prop::collection::btree_set(0..40_u128, 1..8).prop_map(Vec::from_iter).prop_shuffle(),

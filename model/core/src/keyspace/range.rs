@@ -5,9 +5,9 @@
 //! (0, 500] (500, 1000]   split after 500: 500 goes left, 501 goes right
 //! ```
 //!
-//! Source: Elhemali et al., `DynamoDB`, USENIX ATC 2022, section 2. Differences from the source:
-//! ranges are written by their first and last token, so that none is empty and the whole space,
-//! whose end has no successor, is one of them.
+//! Source: Elhemali et al., `DynamoDB`, USENIX ATC 2022, section 2. Differences from the source: a
+//! range is given by its first and last token, both inclusive. So no range is empty, and the whole
+//! token space can be a range even though its last token has no successor.
 
 /// A position in the key space: the 128-bit hash of a partition key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,9 +18,9 @@ pub struct Token(pub u128);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct KeyRange {
-    /// The first token in it.
+    /// The first token of the range.
     first: Token,
-    /// The last token in it. Invariant: at least `first`.
+    /// The last token of the range. Invariant: at least `first`.
     last: Token,
 }
 
@@ -28,44 +28,44 @@ impl KeyRange {
     /// Every token.
     pub const EVERYTHING: Self = Self { first: Token(0), last: Token(u128::MAX) };
 
-    /// The tokens from `first` to `last`, both included; nothing if there are none.
+    /// Returns the range from `first` to `last`, both inclusive, or `None` if it would be empty.
     #[must_use]
     pub fn new(first: Token, last: Token) -> Option<Self> {
         (first <= last).then_some(Self { first, last })
     }
 
-    /// The first token in it.
+    /// Returns the first token of the range.
     #[must_use]
     pub fn first(self) -> Token {
         self.first
     }
 
-    /// The last token in it.
+    /// Returns the last token of the range.
     #[must_use]
     pub fn last(self) -> Token {
         self.last
     }
 
-    /// Whether it owns `token`.
+    /// Returns whether the range contains `token`.
     #[must_use]
     pub fn contains(self, token: Token) -> bool {
         self.first <= token && token <= self.last
     }
 
-    /// Whether some token is in both.
+    /// Returns whether the two ranges have a token in common.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }
 
-    /// Whether `next` begins where this ends: no token is between them, none in both.
+    /// Returns whether `next` begins right after this range ends, with no gap and no overlap.
     #[must_use]
     pub fn is_followed_by(self, next: Self) -> bool {
         self.last.0.checked_add(1) == Some(next.first.0)
     }
 
-    /// The part up to and including `at`, and the rest; nothing if one of them would be empty. A
-    /// range of one token cannot be split.
+    /// Splits the range into the part up to and including `at`, and the rest. Returns `None` if
+    /// either part would be empty, so a range of one token cannot be split.
     #[must_use]
     pub fn split_after(self, at: Token) -> Option<(Self, Self)> {
         let next = Token(at.0.checked_add(1)?);
@@ -74,7 +74,7 @@ impl KeyRange {
         Some((left, right))
     }
 
-    /// What of this range is before `other`, and what is after.
+    /// Subtracts `other` from this range, and returns the parts that remain before and after it.
     #[must_use]
     pub fn without(self, other: Self) -> (Option<Self>, Option<Self>) {
         if !self.overlaps(other) {
@@ -122,8 +122,8 @@ mod tests {
         assert_eq!((high.first(), high.last()), (Token(5), Token(6)));
     }
 
-    /// All pairs of ranges in a space of eight tokens: what is left and what is taken are the
-    /// whole, and nothing twice.
+    /// For all pairs of ranges in a space of eight tokens, `without` keeps exactly the tokens of
+    /// the set difference, each of them once.
     #[test]
     fn without_is_the_difference_of_sets() {
         let all = || (0..8).flat_map(|first| (first..8).map(move |last| range(first, last)));

@@ -1,26 +1,28 @@
 //! The token ring: which node owns a token, and where a new node's tokens go.
 //!
-//! Nodes hold *ring tokens* on a circle of positions; a token of a key belongs to the next ring
-//! token clockwise, the owner's own position included: node owns `(previous, own]`.
+//! Nodes hold *ring tokens* on a circle of positions. A key's token belongs to the node with the
+//! next ring token clockwise, so each ring token owns the interval `(previous, own]`.
 //!
 //! ```text
 //! A=1000 B=2000 C=3000     500 -> A   1500 -> B   2500 -> C   3500 -> A (wraps)
 //! D=1500 joins             (1000, 1500] moves from B to D, and nothing else moves
 //! ```
 //!
-//! Where a new node's tokens go is worked out from the ring, not drawn at random: each token cuts
-//! the largest interval of the node that owns most for its weight, at the point that leaves it with its
-//! fair share.
+//! A new node's tokens are computed from the ring, not drawn at random. Each new token cuts the
+//! largest interval of the node that owns the most relative to its weight. The cuts are sized so
+//! that the new node ends up with its fair share.
 //!
 //! Source: Karger et al. 1997 (consistent hashing); `DeCandia` et al. 2007, section 4.2 (tokens,
-//! weights). The allocation is our own; random tokens are what sources describe.
+//! weights). The allocation is our own; the sources use random tokens.
 //!
-//! Invariants (tested, exhaustively on a ring of 16 positions):
+//! Invariants (tested exhaustively on a ring of 16 positions):
 //! * `RING-1` each token of a key has exactly one owner.
-//! * `RING-2` a node that joins takes from others only what it then owns; one that leaves gives
-//!   away only what it owned.
-//! * `RING-3` a preference list names different nodes, in different zones while there are any.
-//! * `RING-4` the ring depends on which tokens there are, not on the order in which they came.
+//! * `RING-2` when a node joins, only the positions that it then owns change their owner. When a
+//!   node leaves, only the positions that it owned do.
+//! * `RING-3` a preference list names distinct nodes, and in distinct zones for as long as there
+//!   are unused zones.
+//! * `RING-4` the ring depends only on the set of tokens, not on the order in which they were
+//!   inserted.
 
 use super::range::Token;
 use crate::ids::ReplicaId;
@@ -30,7 +32,7 @@ use alloc::vec::Vec;
 /// A circle of positions with ring tokens on it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenRing<N> {
-    /// The last position; the next is 0 again.
+    /// The last position, after which the circle wraps to 0.
     last: Token,
     /// The owner of each ring token.
     tokens: BTreeMap<Token, N>,
@@ -42,11 +44,12 @@ struct Interval<N> {
     after: Token,
     own: Token,
     owner: N,
-    /// How many positions it has; the whole circle if there is one token.
+    /// The number of positions in the interval. If the ring has only one token, that is the whole
+    /// circle.
     size: u128,
 }
 
-/// A node of a ring of replicas.
+/// A token ring whose nodes are identified by replica id.
 pub type ReplicaRing = TokenRing<ReplicaId>;
 
 impl<N: Copy + Ord> TokenRing<N> {
@@ -67,7 +70,8 @@ impl<N: Copy + Ord> TokenRing<N> {
         *owner == node
     }
 
-    /// Takes every token of a node away. Positions that it had won from others stay empty.
+    /// Removes every token of a node. A position that the node had won from another node is not
+    /// given back.
     pub fn remove(&mut self, node: N) {
         self.tokens.retain(|_, owner| *owner != node);
     }
@@ -78,14 +82,15 @@ impl<N: Copy + Ord> TokenRing<N> {
         self.clockwise(token).next()
     }
 
-    /// The owners met on the way round from `token`, each as often as it has tokens.
+    /// Iterates once around the ring, clockwise from `token`, and yields the owner of each ring
+    /// token.
     fn clockwise(&self, token: Token) -> impl Iterator<Item = N> {
         let from_here = self.tokens.range(token..);
         from_here.chain(self.tokens.range(..token)).map(|(_, owner)| *owner)
     }
 
-    /// The first `count` different nodes on the way round from `token`; first those in different
-    /// zones, then, if there are too few zones, the others in order.
+    /// Returns `count` distinct nodes, going clockwise from `token`. The first node of each zone
+    /// comes first. If there are too few zones, the remaining nodes follow in ring order.
     #[must_use]
     pub fn preference_list<Z: Ord>(
         &self,
@@ -109,7 +114,7 @@ impl<N: Copy + Ord> TokenRing<N> {
         self.tokens.iter().map(|(token, node)| (*token, *node))
     }
 
-    /// How many positions each node owns, as a share of the circle.
+    /// Returns the fraction of the circle that each node owns.
     #[must_use]
     pub fn shares(&self) -> BTreeMap<N, f64> {
         let mut shares = BTreeMap::new();
@@ -120,11 +125,12 @@ impl<N: Copy + Ord> TokenRing<N> {
         shares
     }
 
-    /// Gives a new node of `weight` as many ring tokens as asked for, where they balance the
-    /// ring best, and returns them. `weight_of` says the others' weights, in the same unit.
+    /// Gives `tokens` ring tokens to a new node of weight `weight`, at the positions that balance
+    /// the ring best, and returns them. `weight_of` returns the other nodes' weights, in the same
+    /// unit.
     ///
-    /// Deterministic: the same ring, the same tokens. Fewer tokens come back only if the ring has
-    /// fewer free positions.
+    /// The result is deterministic: the same ring gives the same tokens. Fewer tokens are returned
+    /// only if the ring has too few free positions.
     pub fn allocate(
         &mut self,
         node: N,
@@ -148,7 +154,7 @@ impl<N: Copy + Ord> TokenRing<N> {
         given
     }
 
-    /// The first node's tokens, evenly.
+    /// Spreads the tokens of the first node evenly around the ring.
     fn spread(&mut self, node: N, tokens: usize) -> Vec<Token> {
         let count = u128::try_from(tokens).unwrap_or(u128::MAX).min(self.last.0).max(1);
         let step = self.last.0 / count;
@@ -165,7 +171,8 @@ impl<N: Copy + Ord> TokenRing<N> {
             let size = if from < own {
                 own.0 - from.0
             } else {
-                // The circle of all 128-bit positions has one more than fits.
+                // Saturate, because the full 128-bit circle has one more position than a `u128` can
+                // count.
                 (self.last.0 - from.0 + own.0).saturating_add(1)
             };
             Interval { after: from, own, owner: *owner, size }
@@ -177,17 +184,17 @@ impl<N: Copy + Ord> TokenRing<N> {
     }
 }
 
-/// Who owns how much, while tokens are given to a new node.
+/// The number of positions that each node owns, tracked while tokens are allocated to a new node.
 struct Load<N> {
-    /// How much the new node still lacks.
+    /// The number of positions that the new node still lacks for its fair share.
     lacking: u128,
-    /// How much each owner has for each unit of its weight.
+    /// The owners, sorted by the positions that they own per unit of weight.
     owners: BTreeSet<(u128, N)>,
-    /// What each owner has: its weight, how much, and where.
+    /// The weight, the total size and the intervals of each owner.
     holdings: BTreeMap<N, Holding<N>>,
 }
 
-/// What one owner has.
+/// One owner's weight, total size and intervals.
 struct Holding<N> {
     weight: u128,
     size: u128,
@@ -208,14 +215,15 @@ impl<N: Copy + Ord> Load<N> {
         }
         let weight = u128::from(weight.max(1));
         let all: u128 = holdings.values().map(|it| it.weight).sum::<u128>() + weight;
-        // Divided first: the product would not fit. What is lost is less than one in 2^96.
+        // Divide first, because the product would overflow. The rounding error is less than one
+        // part in 2^96.
         let lacking = ring.last.0 / all * weight;
         let owners = holdings.iter().map(|(node, it)| (it.size / it.weight, *node)).collect();
         Self { lacking, owners, holdings }
     }
 
-    /// Where the next of `left` tokens goes: the interval that it cuts, and how much it takes.
-    /// Nothing if no owner can give anything away.
+    /// Places the next of the `left` remaining tokens. Returns the interval that the token cuts and
+    /// the number of positions that it takes, or `None` if no owner can give up any position.
     fn next_cut(&mut self, left: usize, last: Token) -> Option<(Interval<N>, u128)> {
         let share = self.lacking / u128::try_from(left).unwrap_or(u128::MAX);
         let able = |holding: &Holding<N>| holding.intervals.iter().any(|it| it.size > 1);
@@ -241,7 +249,8 @@ fn wrap(from: Token, distance: u128, last: Token) -> Token {
     Token(if distance <= to_end { from.0 + distance } else { distance - to_end - 1 })
 }
 
-/// The nearest number that a float can be: for shares, which are shown and not decided by.
+/// Converts a number to the nearest float. This is used only for shares, which are displayed and
+/// never decide anything.
 fn as_f64(number: u128) -> f64 {
     let high = u32::try_from(number >> 96).unwrap_or(u32::MAX);
     let middle = u64::try_from(number >> 32 & u128::from(u64::MAX)).unwrap_or(u64::MAX);

@@ -1,4 +1,5 @@
-//! Replication without a leader: any node takes a request, asks the copies, and counts answers.
+//! Leaderless replication: any node accepts a request, sends it to the replicas, and counts their
+//! answers.
 //!
 //! Source: `DeCandia` et al., "Dynamo: Amazon's Highly Available Key-value Store", SOSP 2007.
 

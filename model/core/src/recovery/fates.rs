@@ -1,7 +1,9 @@
-//! Decides which tables a recovery keeps, and which of several tables gets their common name.
+//! Decides which tables a recovery keeps and, if several tables have the same name, which of them
+//! keeps that name.
 //!
-//! A table is deleted only on the word of a survivor that has applied its deletion. If a table merely loses its name to
-//! a later one, its deletion is a conclusion and may be wrong, so the table is kept under another name.
+//! A table is deleted only if a survivor has applied its deletion. If a later table has the same
+//! name, the earlier table was probably deleted, but that inference may be wrong. So the earlier
+//! table is *set aside*: it is kept under another name.
 
 use super::holding::{Holdings, parts};
 use crate::history::Generation;
@@ -12,9 +14,9 @@ use alloc::vec::Vec;
 /// What a recovery does with a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// The table goes on under its name.
+    /// The table keeps its name.
     Stays,
-    /// The table goes on under another name, until the operator deletes it.
+    /// The table is kept under another name, until the operator deletes it.
     SetAside,
     /// A survivor has applied the table's deletion.
     Deleted,
@@ -27,7 +29,8 @@ struct Table<'a> {
     name: &'a str,
     home: GroupId,
     generation: Option<Generation>,
-    /// The lowest id of a partition. Ids rise, so it orders the partitioned tables that have no generation.
+    /// The lowest id of any of the table's partitions. Ids only increase, so this orders
+    /// partitioned tables that have no generation.
     first_partition: Option<GroupId>,
     is_defined_at_home: bool,
     is_deleted_at_home: bool,
@@ -44,18 +47,21 @@ pub fn fates(holdings: &Holdings<'_>) -> BTreeMap<u128, Fate> {
         let home = holdings.get(&table.home);
         let is_home_rewound = home.is_none_or(|it| it.is_rewound);
         let is_deleted = if table.is_defined_at_home {
-            // A home group that has lost nothing is the authority on its own tables.
+            // A home group that has lost no entries is authoritative, so a deletion in a partition
+            // counts only if the home group may have lost some.
             table.is_deleted_at_home || table.is_deleted_in_partition && is_home_rewound
         } else {
             let has_seen_creation = home.is_some_and(|it| it.creations.include(table.generation))
                 || table.generation.is_none() && !is_home_rewound;
             table.is_deleted_at_home || table.is_deleted_in_partition || has_seen_creation
         };
-        // Clients have gone on using the name of a table that a working home group has never heard of.
+        // A table that an intact home group does not define cannot get its name back, because
+        // clients have kept using that name in the meantime.
         let may_have_name = !table.is_set_aside && (table.is_defined_at_home || is_home_rewound);
         fates.insert(id, if is_deleted { Fate::Deleted } else { Fate::SetAside });
         if may_have_name && !is_deleted {
-            // A table in the home group was still the live one when that group created its latest table.
+            // A table that its home group still defines held the name when that group created its
+            // latest table, so it ranks at least as high as that creation.
             let alive_at =
                 home.filter(|_| table.is_defined_at_home).and_then(|it| it.creations.latest());
             let first_partition = table.first_partition.unwrap_or(GroupId(u64::MAX));

@@ -1,4 +1,5 @@
-//! Finds the tokens of which no survivor has a copy, so that the operator can be asked before the recovery begins.
+//! Finds the tokens of which no survivor has a copy, so that the operator can be asked for consent
+//! before the recovery begins.
 
 use super::fates::{Fate, fates};
 use super::holding::{Holdings, PartId, parts};
@@ -7,9 +8,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// Returns the ranges that a recovery would start empty, each with some part of its table or index.
+/// Returns the ranges that would be empty after a recovery, each with a part that identifies its
+/// table or index.
 ///
-/// A table that is about to be set aside needs no consent, because a later table has replaced it.
+/// A table that is about to be set aside is left out. Its losses need no consent, because a later
+/// table has replaced it.
 #[must_use]
 pub fn lost_ranges(holdings: &Holdings<'_>) -> Vec<(PartId, KeyRange)> {
     let fates = fates(holdings);
@@ -24,7 +27,9 @@ pub fn lost_ranges(holdings: &Holdings<'_>) -> Vec<(PartId, KeyRange)> {
         let Some(((_, ranges), owned)) = lost.get_mut(&part.source).zip(part.owned) else {
             continue;
         };
-        // A partition that has applied a deletion is not lost. One that nothing leads to may be of an earlier index.
+        // The range of a partition that has applied a deletion does not count as lost, provided
+        // that some parent lists the partition as its child. Otherwise the partition may belong to
+        // an earlier index of the same name.
         let is_child = || parts(holdings).flat_map(|it| &it.1.children).any(|it| it.0 == group);
         if !part.is_deleted || is_child() {
             let rest = ranges.iter().flat_map(|it| <[_; 2]>::from(it.without(owned.range)));

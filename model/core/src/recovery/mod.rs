@@ -1,24 +1,27 @@
-//! Recovery from the permanent loss of a majority. It gives up Raft's guarantee that committed entries survive, so
-//! only an operator starts it. This module is no part of the stable interface.
+//! Recovery from the permanent loss of a majority. A recovery gives up Raft's guarantee that
+//! committed entries survive, so only an operator can start one. This module is not part of the
+//! stable interface.
 //!
 //! [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
 //! on the owner of each token, and [`Rebuild`] makes the control plane's state agree with the groups.
 //!
-//! * `RECOVER-1` the chosen replica has a state, and holds every entry that was committed in its own term and that a
-//!   surviving storage replica holds.
-//! * `RECOVER-2` a group is left alone exactly if its survivors can elect a leader.
-//! * `RECOVER-3` every voter of a forced configuration has survived, and holds no such entry that the chosen replica
-//!   lacks.
-//! * `RECOVER-4` no id of a node or a partition is given out twice, although the state that gave it out may be lost.
-//! * `RECOVER-5` after a rebuild, every cache learns the rebuilt state, and that state has removed every lost node.
-//! * `RECOVER-6` the steps of the plan come to an end.
-//! * `RECOVER-7` then the home group leads to exactly one owner of each token, with the highest epoch, and the schema
-//!   reaches that owner.
-//! * `RECOVER-8` that owner has the latest surviving copy of the token's items, unless a survivor has applied the
-//!   table's deletion.
-//! * `RECOVER-9` a name belongs to the latest table that is left, and no table whose deletion a survivor has applied
-//!   comes back.
-//! * `RECOVER-10` [`lost_ranges`] names beforehand exactly the tokens of that table which end empty.
+//! * `RECOVER-1` the chosen replica has a state, and holds every entry that was committed in the
+//!   term in which it was appended and that a surviving storage replica holds.
+//! * `RECOVER-2` a group is left unchanged if and only if its survivors can elect a leader.
+//! * `RECOVER-3` every voter of a forced configuration has survived, and holds no entry covered by
+//!   `RECOVER-1` that the chosen replica lacks.
+//! * `RECOVER-4` no id of a node or a partition is assigned twice, even if the state that assigned
+//!   it is lost.
+//! * `RECOVER-5` after a rebuild, every cache learns the rebuilt state, and every lost node is
+//!   removed in that state.
+//! * `RECOVER-6` the plan has only finitely many steps.
+//! * `RECOVER-7` after those steps, routing from the home group leads to exactly one owner of each
+//!   token, which has the highest epoch, and schema changes reach that owner.
+//! * `RECOVER-8` that owner has the latest surviving copy of the token's items, unless a survivor
+//!   has applied the table's deletion.
+//! * `RECOVER-9` a name belongs to the latest remaining table with that name, and a table does not
+//!   come back if a survivor has applied its deletion.
+//! * `RECOVER-10` [`lost_ranges`] predicts exactly the tokens of that table that end up empty.
 
 mod fates;
 mod holding;
@@ -46,19 +49,21 @@ use alloc::collections::BTreeSet;
 pub struct Recovery {
     /// The [`Era`] that the attempt begins. Each attempt has its own.
     pub number: u64,
-    /// The nodes that this attempt or an earlier one has given up.
+    /// The nodes that this attempt or an earlier one has declared permanently lost.
     pub fenced: BTreeSet<NodeId>,
 }
 
 impl Recovery {
-    /// Where revisions, versions of peer lists and sequence numbers continue. The survivors do not know which ones
-    /// the lost nodes have used, so each attempt has a range of its own.
+    /// Returns the number from which revisions, peer list versions and sequence numbers continue.
+    /// The survivors do not know which numbers the lost nodes have used, so each attempt gets a
+    /// fresh range.
     #[must_use]
     pub fn floor(&self) -> u64 {
         Era(self.number).floor()
     }
 
-    /// The same for the ids of partitions, which operators read.
+    /// Returns the number from which partition ids continue. These ids use a smaller scale, because
+    /// operators read them.
     #[must_use]
     pub fn group_floor(&self) -> u64 {
         Era(self.number).group_floor()

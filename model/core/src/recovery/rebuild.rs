@@ -1,5 +1,5 @@
-//! Makes the control plane's state agree with the groups after a recovery. That state may be older or newer than they
-//! are, or empty. No planner may run meanwhile.
+//! Rebuilds the control plane's state after a recovery, so that it matches the groups. The stored
+//! state may be older or newer than the groups, or empty. No planner may run during the rebuild.
 
 use super::{Recovery, Survivor, newest_peers};
 use crate::control::{
@@ -15,22 +15,23 @@ use alloc::vec::Vec;
 /// The most records in one update.
 const RECORDS_PER_UPDATE: usize = 2048;
 
-/// The most copies that a group gets if no survivor knows how many it had.
+/// The maximum number of replicas that a group gets if no survivor knows how many it had.
 const PRESUMED_COPIES_MAX: usize = 3;
 
-/// The next state of the control plane, while it is put together.
+/// A builder for the control plane's state after a recovery.
 #[derive(Debug)]
 pub struct Rebuild<'r> {
     recovery: &'r Recovery,
     /// The revision of the stored state.
     stored: u64,
     state: State,
-    /// The groups that go on. All others are deleted.
+    /// The groups that are kept. All other groups are deleted.
     kept: BTreeMap<GroupId, GroupRecord>,
 }
 
 impl<'r> Rebuild<'r> {
-    /// Begins with the stored state, and with the newest cache of any node if that is ahead of it.
+    /// Starts from the stored state. `cache` is the newest cached overview of any node, and is
+    /// merged in if it is ahead of the stored state.
     #[must_use]
     pub fn new(recovery: &'r Recovery, mut state: State, cache: Overview) -> Self {
         let stored = state.counters.revision;
@@ -66,8 +67,8 @@ impl<'r> Rebuild<'r> {
         self.state.groups.entry(id).or_insert_with(|| GroupRecord::new(PeerList::default(), None));
     }
 
-    /// Records a group as its leader has it. It keeps the number of replicas that it should have, and is managed
-    /// from now on. Group 0 must come first.
+    /// Records a group as its leader reports it. The group keeps its intended number of replicas,
+    /// and is managed by the control plane from now on. Group 0 must be recorded first.
     pub fn keep_group(
         &mut self,
         id: GroupId,
@@ -116,8 +117,9 @@ impl<'r> Rebuild<'r> {
             .map_or_else(|| self.initial_shape(leader), |it| it.shape)
     }
 
-    /// Returns the shape with which a group was founded. A group without a survivor has been founded again with one
-    /// replica, so the number of lost nodes is all that tells how many replicas it had.
+    /// Returns the shape with which a group was founded. A group without a survivor was recreated
+    /// with a single replica, so its former size can only be estimated from the number of lost
+    /// nodes.
     fn initial_shape(&self, leader: &Survivor) -> Shape {
         let founders = leader.founders;
         if founders.voters.iter().count() == 1 {
@@ -130,7 +132,8 @@ impl<'r> Rebuild<'r> {
         }
     }
 
-    /// The updates to commit, in order. They rewrite every record with a revision above those in any cache or fence.
+    /// Returns the updates to commit, in order. They rewrite every record with a revision that is
+    /// higher than any revision that a node has cached or uses as a fence.
     #[must_use]
     pub fn finish(self) -> Vec<Update> {
         let Self { recovery, stored, mut state, kept } = self;
@@ -158,7 +161,8 @@ impl<'r> Rebuild<'r> {
             .into_iter()
             .map(|(id, it)| Record::Group(id, Some(GroupRecord { changed, ..it })));
         let tables = tables.into_iter().map(|(id, it)| Record::Table(id, Some(it)));
-        // What came from a cache is first: after one update the caches count as older.
+        // Write the kinds of records that may come from a cache first. After the first update, the
+        // caches count as older than the stored state and would be ignored.
         let records: Vec<_> = nodes.chain(values).chain(groups).chain(tables).collect();
         let update = |(records, revision): (&[Record], u64)| Update {
             expected: if revision == changed { stored } else { revision - 1 },

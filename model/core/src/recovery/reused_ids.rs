@@ -1,18 +1,21 @@
-//! Finds replicas that share a group's id, but hold another partition.
+//! Finds replicas that have the id of a group but hold a different partition.
 //!
-//! A majority that starts from old disks gives out group ids again. A node that has kept its disk may then have a replica
-//! of the earlier group with such an id, and Raft takes the two for one group.
+//! A majority that starts from old disks assigns the same group ids again. A node that has kept its
+//! disk may then have a replica of the earlier group with such an id, and Raft would treat the two
+//! groups as one.
 
 use super::holding::Part;
 use crate::host::GroupId;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-/// Says for each replica whether a recovery must continue its group without it. That is so if no parent has forked what
-/// the replica holds, while another replica of its group holds what a parent has forked.
+/// Returns, for each replica, whether a recovery must continue its group without it. A replica is
+/// excluded if its range does not match any parent's record of the fork, while another replica of
+/// its group does match.
 #[must_use]
 pub fn strangers(replicas: &[(GroupId, Vec<Part<'_>>)]) -> Vec<bool> {
-    // No split changes a partition's group, its source or its first token.
+    // A partition is identified by its group, its source and its first token, because no split
+    // changes any of them.
     let parents = replicas.iter().flat_map(|it| &it.1);
     let forked: BTreeSet<_> = parents
         .flat_map(|parent| {

@@ -1,12 +1,16 @@
-//! Plans the steps that repair the trees of forks, which lead from the home groups to the owner of each token.
+//! Plans the steps that repair the fork trees. A fork tree leads from a table's home group, through
+//! the recorded forks, to the owner of each token.
 //!
-//! Each group has kept some prefix of its log, or nothing. A rewound parent may therefore have lost a fork whose child
-//! has survived, and such a child is an *orphan*. The parent repeats that fork without starting the child again. A
-//! child without a survivor starts with the older items of an ancestor that still has some, or else empty, and then
-//! repeats the forks of its own surviving descendants.
+//! Each group has kept either a prefix of its log or nothing. A group that may have lost entries is
+//! *rewound*. A rewound parent may have lost a fork whose child has survived, and such a child is
+//! an *orphan*. The parent repeats that fork without starting the child again.
 //!
-//! The plan depends only on what the groups hold, and has at most one step for each group. The driver takes the steps,
-//! surveys the groups again, and asks for the next plan until that is empty. So a recovery may be interrupted anywhere.
+//! A child without a survivor starts with the older items of an ancestor that still has some, or
+//! else empty. It then repeats the forks of its own surviving descendants.
+//!
+//! The plan depends only on what the groups hold, and has at most one step for each group. The
+//! driver executes the steps, surveys the groups again, and asks for a new plan, until the plan is
+//! empty. So a recovery can be interrupted at any point and run again.
 
 use super::fates::{Fate, fates};
 use super::holding::{Holdings, Part, PartId, Source, parts};
@@ -17,42 +21,47 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-/// The next step of one group. Each may be repeated.
+/// The next step of one group. Every step is safe to repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The group has no survivor, and starts empty.
+    /// The group has no survivor, and is recreated empty.
     Recreate {
-        /// The part of the home group that leads to the group.
+        /// The home group's part at the root of this group's fork tree.
         root: PartId,
-        /// Whether that loses data of a table that clients use.
+        /// Whether this loses data of a table that clients use, in which case the operator must
+        /// consent.
         needs_consent: bool,
     },
     /// The empty group becomes a partition with these tokens, and with the schema of this part of the home group.
     Own(PartId, Descriptor),
     /// The home group defines a table again, with the schema of this part of a partition.
     Define(PartId),
-    /// The group applies the deletion of a table. A home group also drops the way to the table's partitions.
+    /// The group applies the deletion of a table. A home group also drops its routes to the table's
+    /// partitions.
     Delete(PartId),
-    /// The group gives the table of its part another name.
+    /// The group renames the table that this part belongs to.
     SetAside(PartId),
     /// The partition raises its epochs as if it had begun with this one.
     RaiseEpochs(PartId, Epoch),
     /// The home group sends a table's schema to its partitions again, with this version.
     RaiseSchema(PartId, u64),
-    /// The group's change records continue above those that it may have lost.
+    /// The group skips ahead in the sequence numbers of its change records, past any that it may
+    /// have lost.
     SkipSequences,
     /// The home group records the creations of the tables that it has defined again.
     RecordCreations,
-    /// The group hands its outdated items of a range to a new group with the id of a lost partition. The group keeps
-    /// the tokens until it repeats the fork that leads to that partition.
+    /// The group hands its outdated items in a range to a new group that takes the id of a lost
+    /// partition. The group keeps owning the tokens until it repeats the fork that leads to that
+    /// partition.
     Rescue(PartId, GroupId, KeyRange),
     /// The group repeats a fork.
     Fork {
         /// The part that forks.
         part: PartId,
-        /// The last token that stays. A home group keeps none.
+        /// The last token that the parent keeps, or `None` for a home group, which keeps no tokens.
         after: Option<Token>,
-        /// The orphan that has the tokens already. Without one, a new group gets the tokens and their items.
+        /// The orphan that already owns the tokens. If this is `None`, a new group gets the tokens
+        /// and their items.
         to: Option<GroupId>,
     },
 }
@@ -61,9 +70,10 @@ pub enum Step {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Plan {
-    /// The step of each group that needs one. The trees are whole when there is none.
+    /// The step of each group that needs one. The fork trees are repaired when there are no steps.
     pub steps: BTreeMap<GroupId, Step>,
-    /// The partitions that a home group leads to. The recovery ends by deleting all others.
+    /// The partitions that can be reached from a home group. The recovery ends by deleting all
+    /// other partitions.
     pub reached: Vec<GroupId>,
 }
 
@@ -92,7 +102,8 @@ pub fn plan(holdings: &Holdings<'_>, floor: u64) -> Plan {
             planner.steps.insert(group, Step::SkipSequences);
         }
     }
-    // A record includes the earlier creations too, so it would make a table that is not defined yet look deleted.
+    // Record creations only when all else is done. Recording a creation implies all earlier ones,
+    // so a table that has not been redefined yet would look deleted.
     if planner.steps.is_empty() {
         planner.record_creations();
     }
@@ -113,12 +124,13 @@ impl<'h> Planner<'h> {
         self.steps.entry(group).or_insert(step);
     }
 
-    /// The fate of a part's table. An index whose table has left no other trace goes with that table.
+    /// Returns the fate of a part's table. An index counts as deleted if nothing else is left of
+    /// its table.
     fn fate(&self, part: &Part<'_>) -> Fate {
         self.fates.get(&part.source.0).copied().unwrap_or(Fate::Deleted)
     }
 
-    /// Has every group that holds a table which is set aside give that table its new name.
+    /// Plans the renaming of each table that is set aside, in every group that holds it.
     fn rename(&mut self) {
         for (id, part) in parts(self.holdings) {
             if self.fate(part) == Fate::SetAside && part.is_defined && !part.is_set_aside {
@@ -127,10 +139,11 @@ impl<'h> Planner<'h> {
         }
     }
 
-    /// Plans for one table or index of a home group, given all its surviving partitions.
+    /// Plans the repair of one table or index of a home group, given all its surviving partitions.
     fn repair(&mut self, (id, root): Held<'h>, partitions: &[Held<'h>]) {
         if self.fate(root) == Fate::Deleted && root.is_defined && self.holdings[&id.0].is_rewound {
-            // The home group is last. It may be the only group that knows of the deletion, and would forget that.
+            // Delete in the home group last. It may be the only group that knows of the deletion,
+            // and this step makes it forget the table.
             let is_left = |it: &Held<'_>| it.1.source == (root.source.0, None) && it.1.is_defined;
             let left = parts(self.holdings).filter(|it| !it.0.0.is_home() && is_left(it));
             let next: Vec<_> = left.map(|it| it.0).collect();
@@ -143,19 +156,22 @@ impl<'h> Planner<'h> {
         }
     }
 
-    /// Follows the forks from a home group. Returns whether every child on the way is in order.
+    /// Follows the forks down from a home group, and plans a step for each child that needs one.
+    /// Returns true if no child does.
     fn descend(&mut self, (id, root): Held<'h>) -> bool {
         let mut is_in_order = true;
         let mut children: Vec<_> = root.children.iter().collect();
         while let Some(&(child, given)) = children.pop() {
             let step = match self.holdings.get(&child).map(|it| it.parts.first()) {
-                // The home group keeps the way to a deleted table's streams, and never sends the deletion again. So a
-                // partition that has missed the deletion is left out, and the control plane then deletes it.
+                // Skip a partition that has missed its table's deletion, so that the control plane
+                // deletes it. The home group keeps the routes to a deleted table for its streams,
+                // but never sends the deletion again.
                 Some(Some(part)) if !root.is_defined && !part.is_deleted => continue,
                 Some(Some(part)) => {
                     self.reached.insert(child, part);
                     children.extend(&part.children);
-                    // Routers believe the highest epoch, and a repeated fork may have named a higher one.
+                    // Routers trust the highest epoch, so the child must catch up if a repeated
+                    // fork has given it a higher one.
                     if part.first_epoch() >= given.epoch {
                         continue;
                     }
@@ -171,7 +187,7 @@ impl<'h> Planner<'h> {
         is_in_order
     }
 
-    /// Has each rewound owner repeat one fork towards the orphans in its range.
+    /// Plans one repeated fork for each rewound owner that has orphans in its range.
     fn attach(&mut self, (id, root): Held<'h>, partitions: &[Held<'h>]) {
         let current = partitions
             .iter()
@@ -190,7 +206,8 @@ impl<'h> Planner<'h> {
             let inside = orphans
                 .iter()
                 .filter(|(_, it)| owned.first() < it.first() && it.last() <= owned.last());
-            // A split gives away the end of a range, so the last and widest orphan comes first.
+            // A split gives away the end of a range, so start with the orphan that ends last and,
+            // among those, is widest.
             let Some(&(orphan, range)) =
                 inside.max_by_key(|(_, it)| (it.last(), Reverse(it.first())))
             else {
@@ -204,7 +221,9 @@ impl<'h> Planner<'h> {
         }
     }
 
-    /// Plans a fork. A fork to an orphan drops the parent's items, so those are first rescued where they are the last copy.
+    /// Plans a fork. A fork to an orphan drops the parent's items. So if the orphan has a
+    /// descendant without a survivor, the parent's items for that range are the last copy, and are
+    /// rescued first.
     fn fork(&mut self, part: PartId, after: Option<Token>, to: Option<GroupId>) {
         let mut descendants = Vec::from_iter(to);
         while let Some(group) = descendants.pop() {
@@ -212,7 +231,8 @@ impl<'h> Planner<'h> {
                 if !self.holdings.contains_key(&child) {
                     return self.add(part.0, Step::Rescue(part, child, given.range));
                 }
-                // Only the reuse of ids after a rollback can make a group its own descendant.
+                // Follow only higher ids to avoid a cycle, which ids that were reused after a
+                // rollback could create.
                 descendants.extend((child > group).then_some(child));
             }
         }
@@ -231,7 +251,8 @@ impl<'h> Planner<'h> {
         }
     }
 
-    /// Defines a table again that its home group does not know, from the partition with the newest schema.
+    /// Plans to redefine a table that its home group does not know, using the partition with the
+    /// newest schema.
     fn define(&mut self, orphans: &[Held<'h>]) {
         let Some(&(id, newest)) = orphans.iter().max_by_key(|it| it.1.version) else { return };
         let has_final_name = match self.fate(newest) {
@@ -239,7 +260,7 @@ impl<'h> Planner<'h> {
             Fate::SetAside => newest.is_set_aside,
             Fate::Deleted => false,
         };
-        // An earlier table gives up the name first.
+        // Wait until any earlier table has given up the name.
         let holds_name = |root: &Part<'_>| root.is_defined && root.name == newest.name;
         let is_free =
             self.holdings.get(&newest.home).is_some_and(|it| !it.parts.iter().any(holds_name));
@@ -248,8 +269,9 @@ impl<'h> Planner<'h> {
         }
     }
 
-    /// Has each home group record the generations of the tables that it has defined again, so that its next table is
-    /// later than those, and so that a later recovery can tell when they have been deleted.
+    /// Has each home group record the generations of the tables that it has redefined. Its next
+    /// table then gets a later generation, and a later recovery can tell whether those tables have
+    /// been deleted.
     fn record_creations(&mut self) {
         for ((group, _), root) in parts(self.holdings).filter(|it| it.0.0.is_home()) {
             if root.generation.is_some()

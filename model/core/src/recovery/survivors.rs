@@ -9,30 +9,31 @@ use core::cmp::Reverse;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// A forced configuration skips this many terms, in which lost replicas may have led.
+/// The number of terms that a forced configuration skips, because lost replicas may have led in
+/// them.
 const SKIPPED_TERMS: u64 = 1 << 16;
 
 /// A replica on a surviving node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Survivor {
-    /// Its slot, node and store.
+    /// The replica's slot, node and store.
     pub member: Member,
-    /// Whether it is a log replica.
+    /// Whether the replica is a log replica.
     pub is_log: bool,
-    /// Whether it has stopped because an invariant broke.
+    /// Whether the replica has halted because an invariant was violated.
     pub is_halted: bool,
-    /// Its peer list.
+    /// The replica's peer list.
     pub peers: PeerList,
-    /// Its latest configuration.
+    /// The replica's latest configuration.
     pub members: Membership,
-    /// Its initial configuration.
+    /// The replica's initial configuration.
     pub founders: Membership,
-    /// Its term.
+    /// The replica's current term.
     pub term: Term,
-    /// The last entry that it has trimmed.
+    /// The last entry that the replica has trimmed.
     pub start: LogIndex,
-    /// The last entry of its log.
+    /// The last entry of the replica's log.
     pub end: LogEnd,
 }
 
@@ -41,13 +42,15 @@ impl Survivor {
         other.members.voters.contains(self.member.slot)
     }
 
-    /// False for a log replica, and for a new replica that has received nothing.
+    /// Returns whether the replica holds the group's state. A log replica does not, and neither
+    /// does a new replica that has received nothing.
     fn has_state(&self) -> bool {
         !self.is_log && (self.end.index > LogIndex::ZERO || self.is_voter_of(self))
     }
 
-    /// Whether this replica helps to elect a leader in the candidate's configuration. One that is ahead can lead
-    /// itself, or is a log replica from which the candidate pulls.
+    /// Returns whether this replica helps to elect a leader in the candidate's configuration. A
+    /// replica that is not ahead can vote for the candidate. A replica that is ahead helps too, if
+    /// it can lead itself or is a log replica from which the candidate can pull.
     fn supports(&self, candidate: &Self) -> bool {
         let can_catch_up = !self.is_log || self.start <= candidate.end.index;
         self.end <= candidate.end || self.members == candidate.members && can_catch_up
@@ -60,7 +63,7 @@ impl Survivor {
 pub struct Force {
     /// The node of the replica.
     pub node: NodeId,
-    /// Where its log must still end.
+    /// The entry at which the replica's log must still end.
     pub after: LogEnd,
     /// The term of the entry.
     pub term: Term,
@@ -69,8 +72,9 @@ pub struct Force {
 }
 
 impl Force {
-    /// The entry as a leader of its term would send it. An ordinary election then commits it, with the whole log
-    /// before it. `None` if the replica has moved on since it was chosen.
+    /// Returns an append with the forced configuration, as a leader of its term would send it. An
+    /// ordinary election then commits the entry, and with it the whole log before it. Returns
+    /// `None` if the replica's log or term has advanced since it was chosen.
     #[must_use]
     pub fn message<C: Clone + Debug + Eq + Ord + Hash>(
         &self,
@@ -90,11 +94,11 @@ impl Force {
 /// What a recovery does with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Nothing: the survivors can elect a leader and commit.
+    /// The group needs no change, because its survivors can elect a leader and commit.
     Works,
-    /// It continues from one survivor.
+    /// The group continues from one survivor, with a forced configuration.
     Force(Force),
-    /// No survivor has its state.
+    /// No survivor holds the group's state.
     NoSurvivor,
 }
 
@@ -104,7 +108,8 @@ pub fn newest_peers(survivors: &[Survivor]) -> Option<&PeerList> {
     survivors.iter().map(|it| &it.peers).max_by_key(|it| it.version)
 }
 
-/// The survivors that run and are on the latest peer list. That list deletes any other replica.
+/// Returns the survivors that have not halted and are on the latest peer list. Any other replica
+/// will be deleted when it receives that list.
 pub fn usable(survivors: &[Survivor]) -> impl Iterator<Item = &Survivor> + Clone {
     let peers = newest_peers(survivors);
     survivors.iter().filter(move |it| {
@@ -117,7 +122,7 @@ fn slots<'a>(survivors: impl Iterator<Item = &'a Survivor>) -> ReplicaSet {
     survivors.map(|it| it.member.slot).collect()
 }
 
-/// Decides about a group, given all its replicas on surviving nodes.
+/// Decides how to recover a group, given all its replicas on surviving nodes.
 #[must_use]
 pub fn decide(survivors: &[Survivor]) -> Verdict {
     let all = usable(survivors);
@@ -132,8 +137,9 @@ pub fn decide(survivors: &[Survivor]) -> Verdict {
     force(survivors)
 }
 
-/// Chooses the survivor from which a group continues, whether or not the survivors can elect a leader. A group needs
-/// that if one of them has forgotten entries, because its leader would never send those again.
+/// Chooses the survivor from which a group continues, even if the survivors could elect a leader. A
+/// group needs this if one of its survivors has lost entries that it had acknowledged, because the
+/// leader would never send those entries again.
 #[must_use]
 pub fn force(survivors: &[Survivor]) -> Verdict {
     let all = usable(survivors);
@@ -141,7 +147,8 @@ pub fn force(survivors: &[Survivor]) -> Verdict {
     let Some(best) = candidates.max_by_key(|it| (it.end, Reverse(it.member.node))) else {
         return Verdict::NoSurvivor;
     };
-    // A log replica that is ahead would find its committed entries contradicted.
+    // Leave out a log replica that is ahead of the chosen one, because the new log would contradict
+    // its committed entries.
     let followers = all.filter(|it| it.is_voter_of(best) && it.end <= best.end);
     let voters = slots(followers).with(best.member.slot);
     let members = Membership { voters, log_replicas: best.members.log_replicas.and(voters) };

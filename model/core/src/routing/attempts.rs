@@ -1,21 +1,24 @@
-//! When a router tries again, at which group, and for how long.
+//! The router's retry policy: when it tries again, at which group, and for how long.
 
 use super::Maps;
 use crate::host::GroupId;
 use crate::resend::{self, Delivery, Failure};
 use core::time::Duration;
 
-/// No attempt begins later than this after the first one has failed. It allows for several elections.
+/// How long after the first failure a new attempt may still begin. This is long enough for several
+/// elections.
 const RETRY_MAX: Duration = Duration::from_secs(3);
 
 const DELAY_MIN: Duration = Duration::from_millis(1);
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Attempts that need no delay if the map has improved. A redirect names one table, so this is more than the 100
-/// tables of a request and the depth of their trees of forks together.
+/// The maximum number of attempts that are made without a delay because the map has changed. Each
+/// redirect covers only one table, so the limit exceeds the 100 tables that a request may use plus
+/// the depth of their fork trees.
 const IMMEDIATE_MAX: u32 = 256;
 
-/// How long a partition may be missing, as a new one briefly is, before the router doubts its map.
+/// How long a partition may be unreachable before the router revalidates its map. A new partition
+/// is briefly unreachable.
 const MISSING_MAX: Duration = Duration::from_millis(250);
 
 /// How long a request has been failing.
@@ -23,7 +26,7 @@ const MISSING_MAX: Duration = Duration::from_millis(250);
 pub struct Elapsed {
     /// The time since the first failure.
     pub waited: Duration,
-    /// What a slow network adds to each time limit.
+    /// The extra time that is added to each time limit to allow for a slow network.
     pub slack: Duration,
 }
 
@@ -38,19 +41,20 @@ impl Elapsed {
 pub struct Backoff {
     delay: Duration,
     immediate: u32,
-    /// The maps' count of changes at the last redirect.
+    /// The maps' change counter at the last redirect.
     changes: u64,
 }
 
 impl Backoff {
-    /// The delay before the next attempt, or `None` if there is to be none.
+    /// Returns the delay before the next attempt, or `None` if the request should give up.
     pub fn next(&mut self, time: Elapsed) -> Option<Duration> {
         self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
         (!time.exceeds(RETRY_MAX)).then_some(self.delay)
     }
 
-    /// The same for a request that has to be routed again. The delay is zero if the maps have changed since the last
-    /// attempt, and `time` is not called then. A request that is never routed correctly takes all maps with it.
+    /// Returns the delay before a redirected request is routed again, or `None` if it should give
+    /// up. If the maps have changed since the last attempt, the delay is zero and `time` is not
+    /// called. If the request gives up, all maps are dropped, because they have failed to route it.
     pub fn redirected<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L>(
         &mut self,
         maps: &mut Maps<N, I, S, L>,
@@ -69,14 +73,14 @@ impl Backoff {
     }
 }
 
-/// What a request risks if it is sent twice.
+/// The kind of a request, which determines whether it is safe to send twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
-    /// A read, which risks nothing.
+    /// A read, which is always safe to repeat.
     Read,
-    /// A command in a session, which the same group recognizes.
+    /// A command in a session. It is safe to resend to the same group, which detects the duplicate.
     InSession,
-    /// A command without a session, which would take effect twice.
+    /// A command without a session, which would take effect twice if it were resent.
     Bare,
 }
 
@@ -85,20 +89,20 @@ pub enum Request {
 pub enum Miss {
     /// No answer came. The group may execute this copy at any time.
     Unknown,
-    /// No node was found that has the group.
+    /// No node with a replica of the group was found.
     NoReplica,
     /// No leader of the group was found.
     NoLeader,
-    /// The request was refused for another reason that will pass.
+    /// The request was refused for another, temporary reason.
     Unavailable,
     /// The request was refused, and the client must slow down.
     Overloaded,
-    /// The group has forgotten the command's session.
+    /// The group has evicted the command's session.
     Expired,
 }
 
 impl Miss {
-    /// Whether the group's replicas may be elsewhere.
+    /// Returns whether the group was not reached, in which case its replicas may have moved.
     #[must_use]
     pub const fn is_unreached(self) -> bool {
         matches!(self, Self::NoReplica | Self::NoLeader)
@@ -133,7 +137,7 @@ pub struct Attempts {
 }
 
 impl Attempts {
-    /// No attempt has failed yet.
+    /// Creates the state of a request before its first failure.
     #[must_use]
     pub fn new(request: Request) -> Self {
         Self { request, delivery: Delivery::default(), backoff: Backoff::default() }
@@ -145,7 +149,7 @@ impl Attempts {
         self.delivery.is_unknown()
     }
 
-    /// Decides what follows a miss at a group.
+    /// Decides what to do after an attempt at `group` has ended in `miss`.
     pub fn after<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L>(
         &mut self,
         (group, miss): (GroupId, Miss),
@@ -159,8 +163,8 @@ impl Attempts {
             Miss::Overloaded => Failure::Overloaded,
             Miss::Expired => Failure::Expired,
         };
-        // If all nodes have gone back together, the map may name a partition from a split that they have lost. This
-        // request fails, and the next one learns the map anew.
+        // If all nodes were rolled back together, the map may name a partition from a split that
+        // they have lost. Drop the map: this request fails, and the next one relearns it.
         if miss == Miss::NoReplica && time.exceeds(RETRY_MAX) {
             maps.forget_table_of(group);
         }

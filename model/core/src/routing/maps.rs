@@ -1,11 +1,13 @@
-//! A router's cache of the partitions of all tables, and whose word may change it.
+//! A router's cache of the partitions of all tables, and the rules for which groups' reports may
+//! update it.
 //!
-//! Only a table's home group knows which table has the name now, and which partition is the first of the table or of a
-//! global index. Any other group is believed only if the cache already has it as a partition of that table. So a late
-//! answer from a partition of an earlier table or index changes nothing.
+//! Only a table's home group knows which table currently has the name, and which partition is the
+//! first of the table or of a global index. A report from any other group is accepted only if the
+//! cache already lists that group as a partition of the table. So a late answer from a partition of
+//! an earlier table or index changes nothing.
 //!
-//! Within one history, a redirect never contradicts the cache. One that does shows that the groups have gone back, and
-//! the table's map is forgotten.
+//! Within one history, a redirect never contradicts the cache. A contradiction shows that the
+//! groups were rolled back, and the router then drops the table's map.
 
 use crate::control::Route;
 use crate::host::GroupId;
@@ -14,33 +16,36 @@ use crate::keyspace::{Descriptor, Owners};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// What a group says of a table or a global index, in a redirect or a description. The types are those of [`Maps`].
+/// A group's report about a table or a global index, taken from a redirect or a description. The
+/// type parameters are those of [`Maps`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Report<N, I, S> {
     /// The group.
     pub from: GroupId,
     /// The table's name.
     pub table: N,
-    /// The table's id, which tells it from others of its name.
+    /// The table's id, which distinguishes it from other tables with the same name.
     pub id: u128,
     /// The table's schema.
     pub schema: S,
-    /// The global index, unless the report is about the table's items.
+    /// The global index, or `None` if the report is about the table's items.
     pub index: Option<I>,
     /// The tokens that the group owns.
     pub owned: Option<Descriptor>,
-    /// The groups that it gave tokens to, oldest first.
+    /// The groups that this group has given tokens to, oldest first.
     pub children: Vec<Route>,
 }
 
-/// The map of a table of which something was detached.
+/// The map of a table whose items or global indexes have been detached from the home group, at
+/// least in part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TableMap<I, S> {
     /// The table's id.
     pub id: u128,
     /// The schema of the last report. The key schema never changes.
     pub schema: S,
-    /// By global index, and `None` for the table. What is missing is in the home group.
+    /// The partitions of each detached global index, and of the table itself under `None`. Anything
+    /// that is not listed is still in the home group.
     sources: Vec<(Option<I>, Owners)>,
 }
 
@@ -63,12 +68,13 @@ struct Partition<N, I, L> {
     link: L,
 }
 
-/// The maps of all tables. `N` is the name of a table, `I` that of an index, and `S` a schema. `L` is what the router
-/// keeps for each partition, and is dropped when that partition leaves the cache.
+/// The maps of all tables. `N` is the name of a table, `I` the name of an index, and `S` a schema.
+/// `L` is the router's own data for each partition, which is dropped when that partition leaves the
+/// cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Maps<N, I, S, L> {
     tables: BTreeMap<N, TableMap<I, S>>,
-    /// Has every group that a map names.
+    /// The partitions in the cache. This includes every group that a map names.
     partitions: BTreeMap<GroupId, Partition<N, I, L>>,
     changes: u64,
     has_lapsed: bool,
@@ -98,12 +104,13 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         !group.is_home() && !self.partitions.contains_key(&group)
     }
 
-    /// Counts the changes of the maps.
+    /// Returns a counter that increases whenever the maps change.
     pub(super) const fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Returns whether a map was forgotten since the last call. Eventual reads may go back in time then.
+    /// Returns whether a map was dropped since the last call. If so, eventual reads may go back in
+    /// time.
     pub const fn take_lapse(&mut self) -> bool {
         core::mem::replace(&mut self.has_lapsed, false)
     }
@@ -113,7 +120,8 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         from.is_home() && has_children && self.table(table).is_none_or(|it| it.id != id)
     }
 
-    /// Takes in a report. `connect` makes what the router keeps for a new partition.
+    /// Updates the cache from a report. `connect` creates the router's own data for a new
+    /// partition.
     pub fn learn(&mut self, report: Report<N, I, S>, connect: impl Fn(&Route) -> L) {
         let Report { from, table, id, schema, index, owned, children } = report;
         if !from.is_home() && self.partition(from).is_none_or(|it| *it.0 != table) {
@@ -126,7 +134,8 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
             self.changes += u64::from(map.schema != schema);
             map.schema = schema;
         } else {
-            // A home group's replica may lag, but a partition belongs to one table for good.
+            // The report is about another table with this name. A home group's replica may just be
+            // lagging, but a partition never changes its table, so in that case the map is wrong.
             self.forget_table_of(from);
             return;
         }
@@ -139,8 +148,11 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         }
     }
 
-    /// Takes in the redirect of a request. If the redirect has no news, and the map still names the group for tokens that
-    /// the group does not own, then the map is from a history that was lost, and no later redirect would correct it.
+    /// Updates the cache from the redirect of a request.
+    ///
+    /// If the redirect changes nothing, and the map still names the group for tokens that it does
+    /// not own, the map is dropped. Such a map comes from a lost history, and no later redirect
+    /// would correct it.
     pub fn redirected(&mut self, report: Report<N, I, S>, connect: impl Fn(&Route) -> L) {
         let (from, owned, changes) = (report.from, report.owned, self.changes);
         let (table, index) = (report.table.clone(), report.index.clone());
@@ -153,7 +165,8 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         }
     }
 
-    /// Takes in the control plane's list of the partitions of the table `id` and its global indexes.
+    /// Updates the cache from the control plane's list of the partitions of table `id` and its
+    /// global indexes.
     pub fn learn_routes(
         &mut self,
         (table, id): (&N, u128),
@@ -170,8 +183,9 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         }
     }
 
-    /// Takes in that a group does not have a table, and returns whether the client may be told so. Only the home group
-    /// can say that, because another table may have the name by now.
+    /// Handles a group's answer that it does not have a table, and returns whether the client may
+    /// be told that the table is missing. Only the home group's answer is conclusive, because
+    /// another table may have the name by now.
     pub fn believes_missing(&mut self, from: GroupId, table: &N) -> bool {
         if self.partitions.contains_key(&from) {
             self.forget(table);
@@ -179,7 +193,8 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         from.is_home()
     }
 
-    /// Takes in the first partition of a table or a global index, as the leader of its home group names it.
+    /// Checks the map against `root`, the first partition of a table or global index according to
+    /// the leader of its home group. Drops the table's map if they disagree.
     pub fn revalidate(&mut self, table: &N, index: Option<&I>, root: Option<GroupId>) {
         if self.owners(table, index).is_some_and(|it| Some(it.root()) != root) {
             self.forget(table);
@@ -210,7 +225,8 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
         self.table(table)?.owners(index)
     }
 
-    /// Begins the map of a source anew, unless it has this first partition already.
+    /// Restarts the map of a table or global index with `root` as its first partition, unless it
+    /// already has that root.
     fn set_root(&mut self, table: &N, index: Option<&I>, root: GroupId) {
         let Some(map) = self.tables.get_mut(table) else { return };
         if map.owners(index).is_none_or(|it| it.root() != root) {
@@ -224,7 +240,7 @@ impl<N: Ord + Clone, I: Eq + Clone, S: PartialEq, L> Maps<N, I, S, L> {
     fn add(&mut self, table: &N, index: Option<&I>, route: &Route, connect: impl Fn(&Route) -> L) {
         let known = self.partitions.get(&route.group);
         if known.is_some_and(|it| it.table != *table || it.index.as_ref() != index) {
-            // The group's id has been given out twice.
+            // The group's id was assigned twice, so the map that has it is from a lost history.
             self.forget_table_of(route.group);
         }
         let mut sources = self.tables.get_mut(table).into_iter().flat_map(|it| &mut it.sources);

@@ -1,49 +1,52 @@
-//! Which answers of a replica that may lag can be returned to a client.
+//! The rules for which answers from a possibly lagging replica may be returned to a client.
 
 use super::Elapsed;
 use crate::ids::LogIndex;
 use core::time::Duration;
 
-/// How long a replica may take to learn what the leader has. It hears from the leader every 50 ms.
+/// How long a replica may take to catch up with the leader. The leader contacts it every 50 ms.
 const LEARN_MAX: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a replica has answered to a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// What the read asks for.
+    /// The data that the read asked for.
     Found,
     /// A redirect.
     Moved,
-    /// A refusal, such as that there is no such table.
+    /// A refusal, for example because the table does not exist.
     Rejected,
 }
 
-/// Whom a read has asked last.
+/// The stage of a read, which says whether it goes to the leader or to any replica.
 ///
-/// A replica that refuses a read may lag, and not know a table, or a change of one, that the client has seen. So the
-/// leader is asked, but only *whether* there is such a thing. What the leader shows is newer than what the next read
-/// would find at the replica, and a client of one node must not see it go back.
+/// A replica that refuses a read may be lagging, and may not yet know about a table, or a change to
+/// a table, that the client has already seen. So the router asks the leader, but only to learn
+/// *whether* the refusal is right. It does not return the leader's data, because the next read at
+/// the replica could find older data, and a client that uses one node must not see data go back in
+/// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reading {
-    /// The leader, for a strong read.
+    /// A strong read, which goes to the leader.
     Strong,
-    /// Any replica, for an eventual read.
+    /// An eventual read, which goes to any replica.
     Eventual,
-    /// The leader, because a replica has refused the read.
+    /// A replica has refused the read, so the read goes to the leader to confirm the refusal.
     Confirming,
-    /// Any replica, because the leader has not refused the read.
+    /// The leader has not refused the read, so the read is retried at any replica until that has
+    /// caught up.
     CatchingUp,
 }
 
-/// What follows a [`Finding`].
+/// The action to take after a [`Finding`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The finding is the group's answer.
+    /// Accept the finding as the group's answer.
     Accept,
     /// Ask again after this delay.
     Ask(Duration),
-    /// The replica is too far behind the leader.
+    /// Fail the read, because the replica is too far behind the leader.
     Fail,
 }
 
@@ -54,7 +57,8 @@ impl Reading {
         matches!(self, Self::Strong | Self::Confirming)
     }
 
-    /// Judges a finding. `time` is only called while a replica catches up.
+    /// Decides what to do with a finding, and advances the stage. `time` is called only while
+    /// waiting for a replica to catch up.
     pub fn after(&mut self, finding: Finding, time: impl FnOnce() -> Elapsed) -> Verdict {
         let (next, delay) = match (*self, finding) {
             (Self::Eventual, Finding::Rejected) => (Self::Confirming, Duration::ZERO),
@@ -70,25 +74,29 @@ impl Reading {
     }
 }
 
-/// The applied index of the latest state of a group that an eventual read has returned.
+/// The lower bound for eventual reads of a group: the applied index of the latest state that such a
+/// read has returned.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Floor(LogIndex);
 
 impl Floor {
-    /// Whether a state is too old to be shown.
+    /// Returns whether a state with this applied index is too old to be returned.
     #[must_use]
     pub fn is_above(self, applied: LogIndex) -> bool {
         applied < self.0
     }
 
-    /// The floor after a state has been shown.
+    /// Returns the floor after a state with this applied index has been returned.
     #[must_use]
     pub fn raised(self, applied: LogIndex) -> Self {
         Self(self.0.max(applied))
     }
 
-    /// The floor after a read has returned a state, if the floor was at `before` when the read began. An older state
-    /// lowers the floor, so that later reads do not wait for entries that are out of reach, or that a recovery has lost.
+    /// Returns the floor after a read has returned the state at `applied`. `before` is the floor
+    /// when that read began.
+    ///
+    /// If the floor has not moved since then, an older state lowers it. Later reads then do not
+    /// wait for entries that are unreachable, or that a recovery has lost.
     #[must_use]
     pub fn settled(self, before: Self, applied: LogIndex) -> Self {
         if self == before { Self(applied) } else { self.raised(applied) }

@@ -1,10 +1,11 @@
-//! Cases of the cluster's clock that its models do not reach.
+//! Tests of the cluster's clock, for cases that its models do not reach.
 
 use ringleader_core::clock::{Clock, STEP_HOLD_MS};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// Returns a clock that has started two days ahead at the moment 0, and doubts that gap.
+/// Returns a clock that has jumped two days ahead at moment 0, and is in the hold-down period for
+/// that gap.
 fn doubting() -> Clock {
     Clock::after_outage(Clock::new(0).read(0), 2 * DAY_MS, 0)
 }

@@ -1,4 +1,4 @@
-//! Three replicas in memory, in one thread: for what the core alone costs.
+//! Three replicas in memory on one thread, for measuring the cost of the core alone.
 
 use ringleader_core::group::{
     AnnounceCommit, Ask, AtElection, Config, Durable, Entry, Group, Request, Timer, Timing, Told,
@@ -17,9 +17,10 @@ pub(crate) const BATCH: u64 = 64;
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
     effects: Effects<Replica>,
-    /// What is to be fed, in order.
+    /// The inputs that have yet to be fed to the replicas, in order.
     inputs: Inputs,
-    /// Writes of this step, per replica: made durable together, after the messages of the step.
+    /// Each replica's last unsynced I/O. The writes become durable together, once the pending
+    /// messages have been delivered.
     written: [IoNumber; 3],
     /// The entries of those writes, to be recycled.
     used: Vec<Vec<Entry<u64>>>,
@@ -87,8 +88,8 @@ impl Cluster {
         let from = ReplicaId(u8::try_from(id).expect("three replicas"));
         for effect in self.effects.drain() {
             match effect {
-                // Sends that wait for it come later in the queue than the Persisted would: here
-                // nothing ever crashes.
+                // Sends do not wait for this write to be durable. That is harmless, because nothing
+                // ever crashes here.
                 Effect::Write { io, write } => {
                     self.written[id] = io;
                     if let Write::Append { entries, .. } = write {
@@ -112,7 +113,7 @@ impl Cluster {
         self.used.drain(..).for_each(|entries| self.effects.recycle(entries));
     }
 
-    /// Has the leader commit commands, which also number their requests.
+    /// Has the leader commit a batch of commands. The first command also serves as the request id.
     pub(crate) fn commit(&mut self, commands: Vec<u64>) {
         let (first, request) = (commands[0], Request::WriteAll(commands));
         self.inputs.push_back((0, Input::Request { id: RequestId(first), request }));

@@ -1,4 +1,5 @@
-//! Planners that take requests and replace each other, while their updates are committed, delayed and repeated.
+//! Tests of planners that handle requests and replace each other, while their updates are
+//! committed, delayed and repeated.
 
 use proptest::prelude::*;
 use ringleader_core::control::{
@@ -120,7 +121,8 @@ fn a_leaving_member_gets_its_missing_replica_only_if_the_group_needs_its_vote() 
     }
 }
 
-/// Node 1 dies. Its removal must not leave a single copy of the tables, as it would after a log replica has stood in.
+/// Node 1 dies. A log replica may stand in for it only if removing node 1 afterward would still
+/// leave two copies of the tables.
 #[test]
 fn a_log_replica_stands_in_for_a_dead_member_only_beside_two_live_copies() {
     for (third, is_stand_in_expected) in [(ReplicaId(2), true), (Member::FIRST_LOG_SLOT, false)] {

@@ -1,4 +1,5 @@
-//! Five peers with several keys, under random losses, duplicates, timers and restarts. Then the faults end.
+//! Runs five peers with several keys under random message loss, duplicates, timers and restarts,
+//! and checks them after the faults end.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -76,7 +77,7 @@ impl Cluster {
         Self { layout, nodes, network: Vec::new(), acknowledged: BTreeSet::new() }
     }
 
-    /// Every write is durable at once.
+    /// Feeds one input to a node. Its writes become durable immediately.
     fn step(&mut self, at: usize, input: &Input) {
         let ((peer, storage), mut outputs) = (&mut self.nodes[at], Vec::new());
         peer.step(1, input, storage, &mut outputs).unwrap();
@@ -100,7 +101,7 @@ impl Cluster {
         (count > 0).then(|| self.network.remove(index.index(count)))
     }
 
-    /// Fires timers on every node, each followed by all that it causes.
+    /// Fires each timer on every node, and delivers all resulting messages after each one.
     fn settle(&mut self, timers: impl IntoIterator<Item = Timer>) {
         for timer in timers {
             for at in 0..self.nodes.len() {

@@ -1,4 +1,5 @@
-//! A registry that gets the peer lists of one group late, repeatedly and in any order, and restarts in between.
+//! Tests of a registry that receives the peer lists of one group late, repeatedly and in any order,
+//! with restarts in between.
 
 use proptest::prelude::*;
 use ringleader_core::group::Membership;
@@ -10,7 +11,8 @@ const GROUP: GroupId = GroupId::FIRST_PARTITION;
 const NODE: NodeId = NodeId(1);
 const STORE: u64 = 7;
 
-/// Peer lists of which each keeps this node, drops it, or adds it again in its own store or in another.
+/// Builds a series of peer lists. Each list keeps this node, drops it, or adds it again with its
+/// own store or with another store.
 fn history(changes: &[u8]) -> Vec<PeerList> {
     let mut own = Some(Member::new(ReplicaId(1), NODE, STORE, 1));
     let next = |(version, change)| {

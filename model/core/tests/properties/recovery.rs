@@ -1,4 +1,4 @@
-//! The control plane's state after a recovery.
+//! Tests of the control plane's state after a recovery.
 
 use ringleader_core::control::{Overview, Record, State};
 use ringleader_core::group::Membership;

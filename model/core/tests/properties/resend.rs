@@ -1,4 +1,5 @@
-//! Sessions with any capacity and any order of commands, and a router after any failures.
+//! Tests of session tables with any capacity and any order of commands, and of a router after any
+//! sequence of failures.
 
 use proptest::prelude::*;
 use ringleader_core::resend::{Delivery, Failure, Next, Sessions, Verdict};

@@ -1,4 +1,5 @@
-//! A coordinator of up to 128 parts whose groups answer in any order, and a floor under any decisions.
+//! Tests of a coordinator with up to 128 parts whose groups answer in any order, and of the abort
+//! floor under any sequence of decisions.
 
 use proptest::prelude::*;
 use ringleader_core::transaction::{
@@ -42,7 +43,8 @@ proptest! {
         prop_assert_eq!((coordinator.step(), coordinator.decision()), (last, Some(decision)));
     }
 
-    /// A step of a transaction is its primary's one prepare, or a proposal.
+    /// Each generated step is either the single prepare of a transaction's primary, or a proposed
+    /// decision.
     #[test]
     fn a_primary_never_changes_its_decision(
         steps in prop::collection::vec((1..6_u64, 0..3_u8), 0..40),

@@ -1,14 +1,16 @@
-//! The calls of a [`Round`].
+//! The turn that runs a [`Round`], so that old stamps can be deleted.
 //!
-//! All regions exchange marks before the round and after it. The second exchange shows that none has gone back
-//! meanwhile, and each then holds a mark that its peer contradicts if it ever loses a write from before the floor.
+//! All regions exchange history marks before and after the round. The second exchange shows that no
+//! region was rolled back in between. It also leaves each region with a mark of each peer, which
+//! the peer will contradict if it ever loses a write from before the floor.
 
 use super::{Call, End, Next, Reply};
 use crate::global::{MemberId, Progress, Roll, Round, View};
 use crate::history::Era;
 use alloc::vec::Vec;
 
-/// The call whose reply the turn waits for. The replicas in a stage have yet to be asked, the last one first.
+/// The call whose reply the turn waits for. A stage's list holds the replicas that have yet to be
+/// asked, and they are taken from its end.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Pausing,
@@ -22,7 +24,8 @@ enum Stage {
 pub(super) struct Collection {
     own: MemberId,
     round: Round,
-    /// The eras of all regions before the round. A region of an earlier release has none.
+    /// The eras of all regions before the round. A region that runs an earlier release reports no
+    /// era.
     eras: Option<Vec<Era>>,
     stage: Stage,
 }
@@ -46,11 +49,13 @@ impl Collection {
             (Stage::Vouching(left, eras), Reply::Unsupported) => self.vouch(left, eras),
             (Stage::Sealing(left, roll, all), Reply::Progress(progress)) => {
                 let all = all.iter().fold(progress, Progress::and);
-                // A round does not read these, so they need not tell the states of a model apart.
+                // A round does not use these fields. Clear them, so that they do not create extra
+                // states in a model.
                 let (copied, drained) = Default::default();
                 self.seal(left, roll, Some(Progress { copied, drained, ..all }))
             }
-            // A failure keeps the time, because each new one would have to be sealed.
+            // After a failure, retry with the same time, because a new time would have to be sealed
+            // all over again.
             (Stage::Rereading | Stage::Sealing(..), _) => Next::Call(Call::Pause),
             _ => Next::End(End::Failed),
         }
@@ -61,7 +66,8 @@ impl Collection {
         Next::Call(call)
     }
 
-    /// Begins the first exchange of marks, or a survey. A region surveys itself last.
+    /// Begins the first exchange of marks or, once that is done, a survey of all regions. This
+    /// region surveys itself last.
     fn begin(&mut self, view: &View) -> Next {
         self.own = view.own;
         let mut left = self.peers(&view.roll());

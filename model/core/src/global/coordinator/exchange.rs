@@ -1,4 +1,5 @@
-//! The exchange with one peer: its invitation, its silence, and its removal.
+//! The turn that exchanges views with one peer. It also invites the peer, handles its silence, and
+//! removes it.
 
 use super::{Call, Doubt, End, Next, Reply};
 use crate::global::{MemberId, Membership, Removal, State, View};
@@ -6,34 +7,37 @@ use crate::history::Acquaintance;
 use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-/// A region that has not answered for so long may be lost.
+/// The time without an answer after which a region is treated as possibly lost.
 pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// A dismissed replica that is still there after this time is asked whether it can deliver its writes.
+/// The time after which a dismissed replica that still exists is asked whether it can deliver its
+/// writes.
 const PROBE_AFTER: Duration = Duration::from_secs(2);
 
-/// The pause before a region that did not vouch is asked again.
+/// The pause before a failed exchange of marks is retried.
 const VOUCH_PAUSE: Duration = Duration::from_secs(3);
 
-/// What a leader remembers of one peer between its turns.
+/// The state that a leader keeps about one peer between turns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Contact {
-    /// The open invitations of this replica that the peer's last answer has shown.
+    /// The replicas that this replica has invited, and that the peer's last answer also listed as
+    /// invited.
     pub heard_of: BTreeSet<MemberId>,
     answered_at: Duration,
     /// How long the peer had been silent at the last relay.
     relayed_after: Duration,
     /// Whether marks have been exchanged since the peer's last failure.
     has_vouched: bool,
-    /// Marks are not exchanged before this time.
+    /// The earliest time for the next exchange of marks.
     vouches_at: Duration,
-    /// Whether the peer has been shown that this replica is active.
+    /// Whether the peer has been sent a view in which this replica is active.
     is_announced: bool,
-    /// When a dismissed peer was last known to reach a region that stays, or was first seen as dismissed.
+    /// When a dismissed peer was last known to reach a region that is staying, or else when it was
+    /// first seen to be dismissed.
     could_deliver: Option<Duration>,
 }
 
-/// What it means if the peer's region has no such replica.
+/// How to interpret an answer that the peer's region has no such replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Absence {
     /// Another region has invited the replica, and may not have created it yet.
@@ -63,7 +67,8 @@ enum Stage {
     Removing,
 }
 
-/// The turn keeps what it needs of the view under which it began, because an answer only means something under that view.
+/// One exchange turn. It keeps the facts that it needs from the view with which it began, because
+/// an answer must be interpreted under that view.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Exchange {
     own: MemberId,
@@ -72,7 +77,7 @@ pub(super) struct Exchange {
     is_incomplete: bool,
     has_other_peers: bool,
     can_probe: bool,
-    /// If this region has dismissed the peer: the view that tells the peer that it is removed.
+    /// If this region has dismissed the peer, the view to send to tell the peer that it is removed.
     farewell: Option<View>,
     stage: Stage,
 }
@@ -84,7 +89,8 @@ impl Exchange {
         has_level_7: bool,
         has_heard: impl Fn(MemberId) -> bool,
     ) -> Self {
-        // The active regions would never listen to a new one if its sponsor left before they had heard of it.
+        // Hold an invitation back until all active regions have heard of the new replica. Otherwise
+        // they would never accept it if its sponsor left first.
         let is_blocked = view.for_invited(peer).is_some()
             && view.peers().any(|(id, it)| it.state == State::Active && !has_heard(id));
         let absence = match view.state(peer) {
@@ -112,7 +118,8 @@ impl Exchange {
     pub(super) fn resume(&mut self, reply: Reply, contact: &mut Contact, now: Duration) -> Next {
         let peer = self.peer;
         match (core::mem::replace(&mut self.stage, Stage::Blocked), reply) {
-            // This node may be replaying its log, and an old invitation would bring a deleted table back.
+            // Reread the view before inviting. This node may still be replaying its log, and an old
+            // invitation would recreate a deleted table.
             (Stage::Beginning(view), _) if view.for_invited(peer).is_some() => {
                 self.call(Call::Reread, Stage::Rereading(view))
             }
@@ -138,7 +145,8 @@ impl Exchange {
                 self.watch_departure(contact, now)
             }
             (Stage::Probing { is_overdue }, Reply::Failed) => {
-                // The peer could not find out by itself that it is removed.
+                // The peer cannot reach any region that is staying. If that has lasted too long,
+                // tell it that it is removed, which it could not find out by itself.
                 match self.farewell.clone().filter(|_| is_overdue) {
                     Some(view) => {
                         self.call(Call::Exchange { peer, view, invites: false }, Stage::Telling)
@@ -183,7 +191,8 @@ impl Exchange {
         self.call(Call::Remove(removal), Stage::Removing)
     }
 
-    /// Sends the view. Before it first shows this replica as active, all partitions must take writes.
+    /// Sends the view to the peer. Before a view first reports this replica as active, it is
+    /// propagated to all partitions, so that they accept writes.
     fn present(&mut self, view: View, contact: &mut Contact) -> Next {
         if view.was_activated() && !contact.is_announced {
             return self.call(Call::Propagate, Stage::Propagating(view));
@@ -216,21 +225,22 @@ impl Exchange {
     }
 
     fn unanswered(&mut self, contact: &mut Contact, now: Duration) -> Next {
-        // The region may come back from an old disk.
+        // Exchange marks again when the region returns, because it may come back from an old disk.
         contact.has_vouched = false;
         let silence = now.saturating_sub(contact.answered_at);
         let is_silent = silence > SILENCE_MAX;
         if is_silent && self.farewell.is_some() {
             return self.remove(Removal::GiveUp(self.peer));
         }
-        // The peer's partitions may go on sending while its home group is down, so the relay is repeated.
+        // Repeat the relay at growing intervals, because the peer's partitions may keep sending
+        // while its home group is down.
         if is_silent && self.has_other_peers && silence > 4 * contact.relayed_after {
             return self.call(Call::Relay(self.peer), Stage::Relaying { silence });
         }
         Next::End(End::Failed)
     }
 
-    /// Finds out whether a dismissed peer that answers can reach any region that stays.
+    /// Checks whether a dismissed peer that still answers can reach any region that is staying.
     fn watch_departure(&mut self, contact: &mut Contact, now: Duration) -> Next {
         let Some(view) = self.farewell.as_ref().filter(|_| self.can_probe) else {
             return Next::End(End::Idle);
@@ -243,8 +253,9 @@ impl Exchange {
         self.call(probe, Stage::Probing { is_overdue: waited > SILENCE_MAX })
     }
 
-    /// Removes a peer that is gone. An earlier release deletes its table even if this replica has not heard that its
-    /// own copy is complete, and then this copy has to be kept.
+    /// Removes a peer that is gone. If this replica is not active yet, checks the peer's release
+    /// first. An earlier release deletes its table even before this replica has learned that its
+    /// own copy is complete, and in that case this copy must be kept.
     fn forget(&mut self) -> Next {
         if self.is_incomplete {
             return self.call(Call::CheckRelease(self.peer), Stage::CheckingRelease);
@@ -253,7 +264,8 @@ impl Exchange {
     }
 }
 
-/// Judges a region that has answered without its replica. `known` is the cluster that had the replica.
+/// Checks a region's answer that it has no replica, and returns the reason if the answer cannot be
+/// trusted. `known` is the cluster that had the replica.
 fn doubt(known: Acquaintance, other: Acquaintance, has_replica: bool) -> Option<Doubt> {
     if has_replica {
         Some(Doubt::Mixed)

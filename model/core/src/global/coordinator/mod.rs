@@ -1,16 +1,26 @@
-//! What the leader of a global table's home group decides.
+//! The coordinator of a global table: the decisions that the leader of the table's home group
+//! makes.
 //!
-//! The leader has several [duties](Duty), and does each in *turns*. A [`Turn`] names one [`Call`] at a time, and its
-//! driver comes back with the [`Reply`]. The driver may drop a turn at any point, and a call that has failed may still
-//! take effect later. The next leader needs nothing of this one's memory.
+//! The leader has several [duties](Duty), and performs each of them in repeated *turns*. A [`Turn`]
+//! is a small state machine that issues one [`Call`] at a time, and its driver resumes it with the
+//! [`Reply`]. The driver may drop a turn at any point, and a call that has failed may still take
+//! effect later. A new leader needs none of the previous leader's volatile state.
 //!
-//! * `GLOBAL-15` a replica is given up only if this region has dismissed it, and it has been silent for
-//!   [`SILENCE_MAX`], or has been unable to deliver its writes for as long and has been told of its removal;
-//! * `GLOBAL-16` a replica that nobody has asked to leave is forgotten only on the word of the history that had it;
-//! * `GLOBAL-17` a dismissed replica that cannot deliver its writes is given up in the end. The last writes of any other
-//!   silent replica are relayed, and marks are exchanged with one that returns;
-//! * `GLOBAL-18` a region shows itself as active only when all its partitions take writes;
-//! * `GLOBAL-19` a round raises no floor if a region has gone back during it, or still needs its stamps for a comparison.
+//! A replica is *dismissed* when a client has asked this region to remove it. It is *given up* when
+//! it is removed without having delivered all its writes. Clusters exchange *marks*, which are
+//! positions in their histories, to detect that one of them was rolled back or replaced.
+//!
+//! * `GLOBAL-15` a replica is given up only if this region has dismissed it. In addition, it must
+//!   either have been silent for [`SILENCE_MAX`], or have been unable to deliver its writes for
+//!   that long and have been told of its removal;
+//! * `GLOBAL-16` a replica that was not asked to leave is forgotten only if its absence is reported
+//!   by a cluster that continues the history in which the replica existed;
+//! * `GLOBAL-17` a dismissed replica that cannot deliver its writes is eventually given up. For any
+//!   other silent replica, its last writes are relayed, and marks are exchanged with it when it
+//!   returns;
+//! * `GLOBAL-18` a region reports itself as active only when all its partitions accept writes;
+//! * `GLOBAL-19` a round does not raise the floor if a region was rolled back during it, or still
+//!   needs its stamps for a comparison.
 
 mod collection;
 mod exchange;
@@ -26,16 +36,17 @@ use core::time::Duration;
 use exchange::Exchange;
 use reconciliation::Reconciliation;
 
-/// A job of a group's leader. The last three run in the home group for as long as the table is global.
+/// A background job of a group's leader. `Exchange`, `Reconcile` and `Collect` run only in the home
+/// group, for as long as the table is global.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Duty {
-    /// Sends the log to a replica.
+    /// Sends the outbox's log to a replica.
     SendLog(MemberId),
-    /// Sends the passes to a replica.
+    /// Sends the pending passes (scans of the group's items) to a replica.
     SendPasses(MemberId),
-    /// Deletes old records and stamps, and gives up long backlogs.
+    /// Deletes old records and stamps, and drops backlogs that are too long.
     Tidy,
-    /// Moves the time of new stamps past those that a wrong clock has put ahead.
+    /// Advances the time for new stamps beyond stamps that a wrong clock has dated in the future.
     Shift,
     /// See [`Turn::exchange`].
     Exchange(MemberId),
@@ -46,7 +57,8 @@ pub enum Duty {
 }
 
 impl Duty {
-    /// The duties that a group has towards the other replicas. An invited replica may have no table to send to.
+    /// Returns the duties that a group has toward the other replicas. Nothing is sent to a replica
+    /// that is only invited, because its table may not exist yet.
     #[must_use]
     pub fn all(outbox: &Outbox, view: Option<&View>, is_home: bool) -> Vec<Self> {
         let mut duties = Vec::new();
@@ -67,11 +79,13 @@ impl Duty {
 /// What a turn asks its driver to do. The reply is [`Reply::Done`], unless another one is named.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// Reads the own view from the home group's confirmed leader: [`Reply::View`] or [`Reply::Gone`].
+    /// Reads this replica's view from the home group's confirmed leader. The reply is
+    /// [`Reply::View`] or [`Reply::Gone`].
     Reread,
     /// Makes sure that all partitions of the table have the home group's view.
     Propagate,
-    /// Sends a view and the settings to a replica, which [receives](Reception) them: [`Reply::View`] or [`Reply::Gone`].
+    /// Sends a view and the settings to a replica, which [receives](Reception) them. The reply is
+    /// [`Reply::View`] or [`Reply::Gone`].
     Exchange {
         /// The receiver.
         peer: MemberId,
@@ -80,31 +94,35 @@ pub enum Call {
         /// Whether to add the table's schema, from which the receiver creates its table.
         invites: bool,
     },
-    /// Merges the view and the settings of the last answer to an exchange.
+    /// Merges the view and the settings from the answer to the last exchange.
     Learn,
-    /// Reads what the home group remembers of a replica's cluster: [`Reply::Remembered`].
+    /// Reads the home group's stored record of a replica's cluster. The reply is
+    /// [`Reply::Remembered`].
     Recall(MemberId),
-    /// Exchanges marks with a replica's cluster: [`Reply::Vouched`].
+    /// Exchanges history marks with a replica's cluster. The reply is [`Reply::Vouched`].
     Vouch(MemberId),
-    /// Asks the first replica's region whether it can reach the region of any of the others, or of this replica.
+    /// Asks the region of the given replica whether it can reach this region or the region of any
+    /// listed replica.
     Reach(MemberId, Vec<MemberId>),
     /// Asks a replica's region whether its release has feature level 7.
     CheckRelease(MemberId),
     /// Applies a step of a removal.
     Remove(Removal),
-    /// Applies the command that releases below feature level 7 have for that step.
+    /// Applies a step of a removal, using the command format of releases below feature level 7.
     RemoveAsBefore(Removal),
-    /// Has all groups resend their items to all replicas but this one.
+    /// Has all groups resend their items to every replica except the given one.
     Relay(MemberId),
-    /// Asks all groups of this region how far they are: [`Reply::Progress`].
+    /// Asks all groups of this region for their progress. The reply is [`Reply::Progress`].
     Survey,
-    /// Has all groups of a replica, which may be the own one, seal a time: [`Reply::Progress`].
+    /// Has all groups of a replica, which may be this one, seal a time. The reply is
+    /// [`Reply::Progress`].
     Seal(MemberId, u64),
-    /// Makes a time the floor of all groups of this region.
+    /// Raises the floor of all groups of this region to this time.
     RaiseFloor(u64),
-    /// Takes one step towards the shared settings.
+    /// Takes one step to bring the local table in line with the shared settings.
     Follow,
-    /// Waits, longer each time. It fails if this node no longer leads the home group.
+    /// Waits, with a delay that grows on each call. The call fails if this node no longer leads the
+    /// home group.
     Pause,
 }
 
@@ -115,17 +133,17 @@ pub enum Reply {
     Done,
     /// The call has failed, or its outcome is unknown.
     Failed,
-    /// The call has failed because a region's release or feature level lacks it.
+    /// The call has failed because a region's release or feature level does not support it.
     Unsupported,
     /// The region has no such replica.
     Gone,
     /// The view of the replica that was asked.
     View(View),
-    /// What the home group remembers of a cluster.
+    /// The home group's stored record of a cluster, if it has one.
     Remembered(Option<Acquaintance>),
-    /// Both clusters have judged each other's marks.
+    /// Each of the two clusters has checked the other's marks.
     Vouched {
-        /// The other cluster, at present.
+        /// The other cluster's current identity and mark.
         other: Acquaintance,
         /// This cluster's era.
         era: Era,
@@ -134,7 +152,7 @@ pub enum Reply {
         /// Whether either cluster still has to compare its tables after a rollback or a cold start.
         is_comparing: bool,
     },
-    /// How far the groups are.
+    /// The combined progress of the groups.
     Progress(Progress),
 }
 
@@ -144,38 +162,39 @@ impl Reply {
     }
 }
 
-/// What follows a [`Reply`].
+/// The next action of a turn after a [`Reply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The turn goes on.
+    /// The turn continues with this call.
     Call(Call),
     /// The turn is over.
     End(End),
 }
 
-/// How a turn has ended, which says when the next one begins.
+/// How a turn has ended, which determines when the next turn begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The next one begins at once.
+    /// The next turn begins at once.
     Again,
-    /// The next one begins soon, because this one had to wait for another duty.
+    /// The next turn begins soon, because this turn had to wait for another duty.
     Blocked,
-    /// The next one begins after a change of the replicas or the settings, or after a while.
+    /// The next turn begins when the replicas or the settings change, or after a while.
     Idle,
-    /// The last call that has failed names the cause.
+    /// The turn has failed. The cause is the error of the last failed call.
     Failed,
-    /// A region answers without its replica, and is not believed.
+    /// A region has answered that it has no such replica, but that answer is not trusted.
     Doubted(Doubt),
 }
 
-/// Why a region is not believed to have removed its replica.
+/// The reason for not trusting a region's answer that its replica no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
-    /// Another answer from the region has the replica, so its addresses lead to different clusters.
+    /// Another answer from the same region includes the replica, so the region's addresses lead to
+    /// different clusters.
     Mixed,
-    /// Its cluster has gone back to a state without the replica.
+    /// The region's cluster was rolled back to a state without the replica.
     GoneBack,
-    /// It is another cluster.
+    /// The region is now served by a different cluster.
     Replaced,
 }
 
@@ -191,9 +210,10 @@ enum Kind {
 }
 
 impl Turn {
-    /// Exchanges views and settings with a peer, invites the peer, and removes it if it is gone or has to be given up.
+    /// Creates a turn that exchanges views and settings with a peer. The turn also invites the peer
+    /// if necessary, and removes it if it is gone or has to be given up.
     ///
-    /// `has_heard` says whether another replica's [`Contact::heard_of`] lists the peer.
+    /// `has_heard` says whether the given replica's [`Contact::heard_of`] lists the peer.
     #[must_use]
     pub fn exchange(
         known: &Membership,
@@ -204,7 +224,8 @@ impl Turn {
         Self(Kind::Exchange(Exchange::new(known, peer, has_level_7, has_heard)))
     }
 
-    /// Activates new replicas, ends this one if it has left, and follows the shared settings if the table `differs`.
+    /// Creates a turn that activates new replicas and ends this replica if it has left. If the
+    /// local table `differs` from the shared settings, the turn also updates the table.
     #[must_use]
     pub fn reconciliation(known: Membership, differs: bool) -> Self {
         Self(Kind::Reconciliation(Reconciliation::new(known, differs)))
@@ -216,7 +237,8 @@ impl Turn {
         Self(Kind::Collection(Collection::new(time)))
     }
 
-    /// Takes the reply to the last call. `contact` is the duty's memory, and `now` is the time since that was made.
+    /// Continues the turn with the reply to its last call. `contact` is the state that the duty
+    /// keeps between turns, and `now` is the time since `contact` was created.
     pub fn resume(&mut self, reply: Reply, contact: &mut Contact, now: Duration) -> Next {
         match &mut self.0 {
             Kind::Exchange(it) => it.resume(reply, contact, now),
@@ -229,20 +251,22 @@ impl Turn {
 /// What a region does with a [`Call::Exchange`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reception {
-    /// It merges the sender's view, and answers with the view that it had before.
+    /// The region merges the sender's view, and answers with the view that it had before.
     Merge,
-    /// The same, but the answer would be the first to show this replica as active. Unless all partitions
-    /// [have the view](Call::Propagate), the answer is [`View::before_activation`].
+    /// Like `Merge`, but the answer would be the first to report this replica as active. Unless all
+    /// partitions [have the view](Call::Propagate), the region answers with
+    /// [`View::before_activation`] instead.
     Announce,
-    /// It creates its table with this membership, and answers with that view.
+    /// The region creates its table with this membership, and answers with that view.
     Create(Membership),
-    /// It answers that it has no such replica.
+    /// The region answers that it has no such replica.
     Gone,
 }
 
 impl Reception {
-    /// Decides for the replica `own`. `has_table` says whether the region has any table of the name, and `known` is that
-    /// table's view if it is global.
+    /// Decides how to handle an exchange that is addressed to the replica `own`. `has_table` says
+    /// whether the region has any table with that name, and `known` is that table's view if the
+    /// table is global.
     #[must_use]
     pub fn of(
         own: MemberId,

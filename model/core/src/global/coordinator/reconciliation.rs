@@ -1,4 +1,5 @@
-//! The activation of new replicas, the end of the own one, and the shared settings.
+//! The turn that activates new replicas, ends this region's own replica, and applies the shared
+//! settings.
 
 use super::{Call, End, Next, Reply};
 use crate::global::{MemberId, Membership, Removal};
@@ -9,7 +10,8 @@ use alloc::vec::Vec;
 enum Stage {
     Beginning,
     Surveying,
-    /// These replicas have yet to hear that they are active, and the departure comes after them.
+    /// The listed replicas have yet to be told that they are active. This replica's departure, if
+    /// any, follows after that.
     Activating(Vec<MemberId>, Option<Removal>),
     Telling(Removal),
     Ending,
@@ -19,7 +21,8 @@ enum Stage {
 pub(super) struct Reconciliation {
     known: Membership,
     differs: bool,
-    /// Whether an activation has failed. That holds back neither the other activations nor the settings.
+    /// Whether an activation has failed. A failure does not hold back the other activations or the
+    /// settings.
     has_failed: bool,
     stage: Stage,
 }
@@ -65,7 +68,8 @@ impl Reconciliation {
         }
         let is_removing = view.peers().any(|it| dismissed.contains(&it.0));
         match departure {
-            // The successor first hears of the removals that this region has accepted.
+            // Before departing, tell the successor about the removals that this region has
+            // accepted.
             Some(departure @ Removal::Depart(Some(peer))) if is_removing => {
                 let call = Call::Exchange { peer, view: view.clone(), invites: false };
                 self.call(call, Stage::Telling(departure))

@@ -1,7 +1,8 @@
 //! Sleeping groups: an idle group sends no heartbeats, and its nodes exchange one [`Beat`] for all their groups.
 //!
-//! A replica sleeps when its host withholds its timers. Raft's safety does not depend on timers, so every
-//! rule here is about progress. A sleeping replica still gets messages and serves eventual reads.
+//! A replica sleeps when its host suspends its timers. Raft's safety does not depend on timers, so
+//! every rule here concerns only progress. A sleeping replica still receives messages and serves
+//! eventual reads.
 //!
 //! ```text
 //! leader                                       follower
@@ -17,14 +18,17 @@
 //! | A leader | A member's node returns or restarts, or the majority falls silent | Queued |
 //! | A follower | The leader's node falls silent or restarts, or the leader resigns | Queued |
 //!
-//! A sleeping follower ignores pre-vote requests of its term: the beats stand for its leader's heartbeats.
+//! A sleeping follower ignores pre-vote requests of its term, because the beats of its leader's
+//! node take the place of heartbeats.
 //!
 //! Invariants:
-//! * `SLEEP-1` no trap: a connected majority can always reach a state in which it has a leader, every
-//!   connected replica has applied the whole log, and all of them sleep. A dead member changes nothing.
+//! * `SLEEP-1` a group cannot get stuck: a connected majority can always reach a state in which it
+//!   has a leader, every connected replica has applied the whole log, and all of them sleep. This
+//!   holds even with a dead member.
 //! * `SLEEP-2` a follower falls asleep only when it has applied every entry of its leader.
 //! * `SLEEP-3` one lost or late message, or the restart of a follower, causes no election.
-//! * `SLEEP-4` one tick wakes a bounded number of groups, and traffic never waits in that queue.
+//! * `SLEEP-4` one tick wakes a bounded number of groups, and a group that gets traffic wakes
+//!   without waiting in that queue.
 //!
 //! Source: the hibernating regions of `TiKV`, and the quiescent ranges of `CockroachDB`.
 
@@ -46,7 +50,7 @@ use peers::{News, Peers};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Config {
-    /// A node is silent after more ticks than this without its beat.
+    /// A node counts as silent once more than this many ticks have passed without a beat from it.
     pub silence_ticks: u32,
     /// How many heartbeats a leader sends after a request before it tries to sleep.
     pub idle_heartbeats: u32,
@@ -54,8 +58,8 @@ pub struct Config {
     pub attempts: u32,
     /// How many queued groups one tick wakes.
     pub wakes_per_tick: usize,
-    /// How many resignations a beat lists. A receiver that has missed more wakes every group that it
-    /// shares with the sender.
+    /// The maximum number of resignations that a beat lists. A receiver that has missed more than
+    /// that wakes every group that it shares with the sender.
     pub resignations_listed: usize,
 }
 
@@ -80,11 +84,11 @@ impl Config {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Notice {
-    /// The leader's log is committed up to its end, and the follower may sleep.
+    /// From the leader: its log is committed up to this end, so the follower may sleep.
     Sleep(LogEnd, Stamp),
-    /// The follower has applied the log up to this end, and sleeps.
+    /// From a follower: it has applied the log up to this end, and is asleep.
     Asleep(LogEnd),
-    /// The follower has woken, and needs heartbeats.
+    /// From a follower: it has woken up, and needs heartbeats.
     Awake,
 }
 
@@ -93,11 +97,12 @@ pub enum Notice {
 pub enum Output {
     /// Send a notice about a group to a node.
     Send(NodeId, GroupId, Notice),
-    /// Withhold the timers of a replica.
+    /// Suspend the timers of a replica.
     Pause(GroupId),
-    /// Start each withheld timer of a replica again, with its full delay.
+    /// Restart each suspended timer of a replica, with its full delay.
     Resume(GroupId),
-    /// The same, but the leader has been silent for an election timeout: only the jitter is left.
+    /// Restart the suspended timers of a follower whose leader has already been silent for an
+    /// election timeout. Only the jitter remains to be waited.
     ResumeOverdue(GroupId),
 }
 
@@ -105,11 +110,11 @@ pub enum Output {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Local<'a, C> {
-    /// Its group.
+    /// The replica's group.
     pub id: GroupId,
-    /// Its Raft state.
+    /// The replica's Raft state.
     pub raft: &'a Group<C>,
-    /// Its peer list.
+    /// The replica's peer list.
     pub roster: &'a PeerList,
 }
 
@@ -139,16 +144,17 @@ impl<'a, C: Clone + Debug + Eq + Ord + Hash> Local<'a, C> {
         let (raft, end) = (self.raft, self.raft.log().end());
         let is_settled = end.term == raft.term() && raft.applying() == end.index;
         let is_changing = raft.learner().is_some() || raft.gives_way_to().is_some();
-        // Only voters agree to sleep, so a lasting learner that lags would be left behind.
+        // Stay awake while there are lasting learners. Only voters are asked before sleeping, so a
+        // lagging learner would be left behind.
         let has_learners = raft.lasting_learners().size() > 0;
         self.leads() && is_settled && !is_changing && !raft.has_open_round() && !has_learners
     }
 }
 
-/// How close to sleep a replica is. Any other replica is awake.
+/// How close a replica is to sleeping. A replica without a phase is awake.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase {
-    /// A leader that sends this many more heartbeats.
+    /// A leader that sends this many more heartbeats before it tries to sleep.
     Busy { heartbeats: u32 },
     /// A leader that waits for its followers to sleep.
     Drowsy { attempts: u32, asleep: ReplicaSet },
@@ -171,9 +177,10 @@ pub struct Sleep {
     own: Beat,
     peers: Peers,
     phases: BTreeMap<GroupId, Phase>,
-    /// The leaders that have sent [`Notice::Sleep`], and so must announce their resignation.
+    /// The groups whose local leader has sent [`Notice::Sleep`]. If such a leader resigns, that
+    /// must be announced, because its followers may be asleep.
     trusted: BTreeSet<GroupId>,
-    /// The replicas that a tick will wake. Invariant: they are asleep.
+    /// The replicas that are queued to be woken by a tick. Invariant: they are all asleep.
     queue: BTreeSet<GroupId>,
 }
 
@@ -191,19 +198,20 @@ impl Sleep {
         }
     }
 
-    /// Whether the timers of a replica are withheld.
+    /// Returns whether a replica is asleep, that is, whether its timers are suspended.
     #[must_use]
     pub fn is_asleep(&self, group: GroupId) -> bool {
         self.phases.get(&group).is_some_and(Phase::is_asleep)
     }
 
-    /// What the host sends at each tick to every node with which it shares a group.
+    /// Returns the beat that the host sends at each tick to every node with which it shares a
+    /// group.
     #[must_use]
     pub const fn beat(&self) -> &Beat {
         &self.own
     }
 
-    /// Takes the beat of another node.
+    /// Handles a beat from another node, and queues the replicas that have to wake because of it.
     pub fn on_beat(&mut self, from: NodeId, beat: &Beat) {
         match self.peers.on_beat(from, beat) {
             News::Unknown => self.enqueue(from, |_, _, _| true),
@@ -232,8 +240,8 @@ impl Sleep {
         }
     }
 
-    /// Queues the sleeping followers of `node`, and those sleeping leaders with a peer there for which
-    /// `affects` holds.
+    /// Queues the sleeping followers whose leader is on `node`. Also queues each sleeping leader
+    /// that has a peer on `node`, if `affects` returns true for it.
     fn enqueue(&mut self, node: NodeId, affects: fn(&Peers, &[NodeId], usize) -> bool) {
         let affected = self.phases.iter().filter(|(_, phase)| match phase {
             Phase::Following { leader } => *leader == node,
@@ -245,7 +253,8 @@ impl Sleep {
         self.queue.extend(affected.map(|(group, _)| group));
     }
 
-    /// Wakes a replica, or ends its attempt to sleep. `cause` is the node whose message does that.
+    /// Wakes a replica, or ends its attempt to sleep. `cause` is the node whose message triggered
+    /// this, if any.
     fn wake(&mut self, group: GroupId, cause: Option<NodeId>, out: &mut Vec<Output>) {
         let Some(phase) = self.phases.get_mut(&group) else { return };
         match *phase {
@@ -268,8 +277,8 @@ impl Sleep {
         self.queue.remove(&group);
     }
 
-    /// Call before a replica gets a request other than an eventual read. A follower sleeps on: it only
-    /// names its leader.
+    /// Wakes a leader for a request. Call this before a replica gets any request other than an
+    /// eventual read. A follower stays asleep, because it only redirects the client to its leader.
     pub fn on_request<C>(&mut self, local: &Local<'_, C>, out: &mut Vec<Output>)
     where
         C: Clone + Debug + Eq + Ord + Hash,
@@ -282,7 +291,8 @@ impl Sleep {
         }
     }
 
-    /// Call before a replica gets a Raft message. Returns whether to deliver it.
+    /// Wakes a replica if a Raft message requires it, and returns whether to deliver the message.
+    /// Call this before the replica gets the message.
     pub fn on_message<C>(
         &mut self,
         local: &Local<'_, C>,
@@ -294,7 +304,7 @@ impl Sleep {
         C: Clone + Debug + Eq + Ord + Hash,
     {
         if message.term() == local.raft.term() {
-            // These end earlier work, and start none.
+            // These messages only finish earlier work, so they need not wake the replica.
             if let Message::Appended { .. }
             | Message::Confirmed { .. }
             | Message::Checkpointed { .. }
@@ -312,8 +322,8 @@ impl Sleep {
         true
     }
 
-    /// Call when a leader's heartbeat timer is due. Returns whether the replica gets the timer. If not, the
-    /// host arms it again.
+    /// Advances an idle leader toward sleep. Call this when its heartbeat timer is due. Returns
+    /// whether to pass the timer to the replica. If not, the host rearms the timer.
     pub fn on_heartbeat<C>(&mut self, local: &Local<'_, C>, out: &mut Vec<Output>) -> bool
     where
         C: Clone + Debug + Eq + Ord + Hash,
@@ -342,8 +352,8 @@ impl Sleep {
         false
     }
 
-    /// The followers that must sleep before their leader does: all that are not silent. `None` while the
-    /// group must stay awake.
+    /// Returns the followers that must be asleep before their leader sleeps, which are all
+    /// followers whose nodes are not silent. Returns `None` while the group must stay awake.
     fn awaited<C>(&self, local: &Local<'_, C>) -> Option<ReplicaSet>
     where
         C: Clone + Debug + Eq + Ord + Hash,
@@ -356,7 +366,8 @@ impl Sleep {
         (local.is_idle_leader() && has_quorum && awaited.iter().all(is_current)).then_some(awaited)
     }
 
-    /// Puts a drowsy leader to sleep once its followers are. A node may have returned since it asked.
+    /// Puts a drowsy leader to sleep once all its awaited followers are asleep. The set is
+    /// recomputed, because a node may have come back since the leader asked.
     fn sleep_if_last<C>(&mut self, local: &Local<'_, C>, out: &mut Vec<Output>)
     where
         C: Clone + Debug + Eq + Ord + Hash,
@@ -376,8 +387,8 @@ impl Sleep {
         }
     }
 
-    /// Takes a notice from the replica on the node `from`. The local state has applied the log up to
-    /// `applied`.
+    /// Handles a notice from the replica on node `from`. `applied` is the index up to which the
+    /// local state machine has applied the log.
     pub fn on_notice<C>(
         &mut self,
         local: &Local<'_, C>,
@@ -394,7 +405,8 @@ impl Sleep {
                 let follows = raft.leader() == Some(slot) && raft.term() == end.term;
                 let applied = if raft.is_log_replica() { raft.commit() } else { applied };
                 let is_current = raft.log().end() == end && applied == end.index;
-                // With an older stamp the leader may have resigned since, and no beat would say so again.
+                // Require the node's current stamp. With an older stamp, the leader may have
+                // resigned since, and no later beat would report that again.
                 let is_fresh = self.peers.stamp(from) == Some(stamp);
                 if follows && is_current && is_fresh && !raft.is_halted() {
                     let before = self.phases.insert(group, Phase::Following { leader: from });
@@ -420,8 +432,8 @@ impl Sleep {
         }
     }
 
-    /// Call when a replica has stopped leading, has halted or was removed. If followers may sleep on its
-    /// word, every later beat tells them.
+    /// Handles a replica that has stopped leading, has halted or was removed. If it has told its
+    /// followers to sleep, later beats announce the resignation to them.
     pub fn on_resigned(&mut self, group: GroupId) {
         self.phases.remove(&group);
         self.queue.remove(&group);

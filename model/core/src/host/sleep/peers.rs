@@ -1,16 +1,19 @@
-//! Beats: the one heartbeat that a node sends to each of its neighbors, and what a node concludes from them.
+//! Beats: the single heartbeat that a node sends to each node with which it shares a group, and the
+//! tracking of the beats that it receives.
 
 use crate::host::{GroupId, NodeId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// Everything that a sleeping follower relies on about its leader's node.
+/// The version of a node's state that a sleeping follower relies on. It changes when the leader's
+/// node restarts, or when one of that node's leaders resigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Stamp {
-    /// Differs after each start of the node.
+    /// A number that changes at each start of the node.
     pub(super) incarnation: u64,
-    /// How often a replica that had told followers to sleep has stopped leading, since that start.
+    /// The number of times since that start that a replica has stopped leading after telling its
+    /// followers to sleep.
     pub(super) resignations: u64,
 }
 
@@ -19,8 +22,8 @@ pub struct Stamp {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Beat {
     pub(super) stamp: Stamp,
-    /// The groups of the latest resignations, oldest first. Every beat repeats them, so none needs an
-    /// acknowledgement.
+    /// The groups of the latest resignations, oldest first. Every beat repeats them, so beats need
+    /// no acknowledgement.
     pub(super) resigned: Vec<GroupId>,
 }
 
@@ -34,16 +37,18 @@ impl Beat {
 
 /// What a beat tells its receiver about the sender.
 pub(super) enum News<'b> {
-    /// It was silent or has restarted, or more of its leaders have resigned than the beat lists.
+    /// The sender was silent or has restarted, or more of its leaders have resigned than the beat
+    /// lists.
     Unknown,
-    /// Its leaders of these groups, if any, have resigned.
+    /// The sender's leaders of these groups have resigned. The list may be empty.
     Resigned(&'b [GroupId]),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Peer {
     stamp: Stamp,
-    /// Our own ticks since its last beat. A node that is paused counts none.
+    /// The number of our own ticks since the peer's last beat. No ticks are counted while this node
+    /// is paused.
     ticks: u32,
 }
 

@@ -19,7 +19,7 @@ fn ring_of(tokens: &[(u128, Node)]) -> TokenRing<Node> {
     ring
 }
 
-/// The twin: walks clockwise, position by position.
+/// The naive reference, which finds the owner by walking clockwise one position at a time.
 fn walk(placed: &[Option<Node>; 16], from: usize) -> Option<Node> {
     (from..from + 16).find_map(|position| placed[position % 16])
 }
@@ -41,8 +41,8 @@ fn a_node_owns_what_is_after_its_predecessor_up_to_itself() {
     assert_eq!(TokenRing::<char>::new(Token(9)).owner(Token(0)), None);
 }
 
-/// Calls `check` with every way to give each of `nodes` two of the positions, no
-/// two on one. What `placed` has already stays.
+/// Calls `check` with every way of giving two distinct positions to each of `nodes`. The positions
+/// that are already set in `placed` are kept.
 fn placements(
     nodes: RangeInclusive<Node>,
     placed: &mut [Option<Node>; 16],
@@ -80,7 +80,8 @@ fn ring_with(placed: &[Option<Node>; 16]) -> TokenRing<Node> {
     ring
 }
 
-/// `RING-1`, `RING-2` and `RING-3` for one placement of all nodes, of which `joined` came last.
+/// Checks `RING-1`, `RING-2` and `RING-3` for one placement of all nodes, where `joined` is the
+/// node that joined last.
 fn check_placement(placed: &[Option<Node>; 16], joined: Node) {
     let ring = ring_with(placed);
     let mut without = ring.clone();
@@ -101,8 +102,9 @@ fn check_placement(placed: &[Option<Node>; 16], joined: Node) {
     }
 }
 
-/// Explores placements of `nodes` nodes with node 0 at position 0: one of each 16 that differ by a
-/// rotation; each also rotated by half the ring.
+/// Checks the placements of `nodes` nodes that have node 0 at position 0, which covers all
+/// placements up to rotation. Each is also checked rotated by half the ring. Returns the number of
+/// placements.
 fn check_up_to_rotation(nodes: Node) -> usize {
     let mut count = 0;
     let mut placed = [None; 16];
@@ -117,7 +119,8 @@ fn check_up_to_rotation(nodes: Node) -> usize {
     count
 }
 
-/// All placements of two nodes with two tokens each on 16 positions; of three up to rotation.
+/// Checks all placements of two nodes with two tokens each on 16 positions, and those of three
+/// nodes up to rotation.
 #[test]
 #[ignore = "slow"]
 fn tiny_rings_exhaustively() {
@@ -130,8 +133,8 @@ fn tiny_rings_exhaustively() {
     assert_eq!(check_up_to_rotation(3), 15 * 91 * 66);
 }
 
-/// Four nodes with two tokens each: up to rotation and to the names of the nodes
-/// after the first.
+/// Checks the placements of four nodes with two tokens each, up to rotation and up to renaming the
+/// last three nodes.
 #[test]
 #[ignore = "slow"]
 fn four_nodes_exhaustively_up_to_rotation_and_names() {
@@ -149,8 +152,8 @@ fn four_nodes_exhaustively_up_to_rotation_and_names() {
     assert_eq!(count, 15 * 91 * 66 * 45 / 6);
 }
 
-/// `RING-4` and collisions: two nodes with two tokens each, on the same positions or not, in
-/// every order.
+/// Checks `RING-4` for two nodes with two tokens each, inserted in different orders, including
+/// tokens that collide.
 #[test]
 fn the_order_of_arrival_decides_nothing() {
     let orders = [[0, 1, 2, 3], [3, 2, 1, 0], [2, 0, 3, 1], [1, 3, 0, 2]];
@@ -173,7 +176,7 @@ fn a_token_outside_the_ring_is_refused() {
     assert!(!tiny().insert(Token(16), 1));
 }
 
-/// Joins `count` nodes one after another; `weight` by node.
+/// Builds a ring by adding `count` nodes one after another. `weight` returns each node's weight.
 fn grown(count: u16, tokens: usize, weight: impl Fn(u16) -> u32 + Copy) -> TokenRing<u16> {
     let mut ring = TokenRing::new(Token(u128::MAX));
     for node in 0..count {
@@ -184,7 +187,7 @@ fn grown(count: u16, tokens: usize, weight: impl Fn(u16) -> u32 + Copy) -> Token
     ring
 }
 
-/// By how much the worst node has more than its share.
+/// Returns the largest fraction by which any node exceeds its fair share.
 fn worst(ring: &TokenRing<u16>, weight: impl Fn(u16) -> u32) -> f64 {
     let shares = ring.shares();
     let all: f64 = shares.keys().map(|node| f64::from(weight(*node))).sum();
@@ -192,7 +195,7 @@ fn worst(ring: &TokenRing<u16>, weight: impl Fn(u16) -> u32) -> f64 {
     shares.iter().map(excess).fold(0.0, f64::max)
 }
 
-/// The tokens that sources describe: drawn at random.
+/// Builds a ring with random tokens, as the sources describe.
 fn random(count: u16, tokens: u64) -> TokenRing<u16> {
     let mut ring = TokenRing::new(Token(u128::MAX));
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
@@ -242,7 +245,7 @@ fn a_node_of_weight_three_owns_three_shares() {
     assert!((2.8..3.2).contains(&ratio), "{ratio}");
 }
 
-/// `RING-2` for allocated tokens, and as little as possible moves: the new node's share.
+/// Checks `RING-2` for allocated tokens, and that only the new node's fair share of the keys moves.
 #[test]
 fn whoever_joins_takes_its_share_and_moves_nothing_else() {
     let even = |_: u16| 1;
@@ -254,7 +257,7 @@ fn whoever_joins_takes_its_share_and_moves_nothing_else() {
     let moved = keys.filter(|key| before.owner(*key) != after.owner(*key));
     let owners: Vec<Option<u16>> = moved.map(|key| after.owner(key)).collect();
     assert!(owners.iter().all(|it| *it == Some(10)));
-    // One in eleven.
+    // About one key in eleven should move.
     assert!((8_600..9_500).contains(&owners.len()), "{} of 100,000 keys", owners.len());
 }
 
@@ -268,7 +271,7 @@ fn a_full_ring_gives_what_it_has() {
     assert_eq!(ring.allocate(2, 1, 1, |_| 1), vec![]);
 }
 
-/// Every part of a number counts.
+/// `as_f64` takes every 32-bit part of a number into account.
 #[test]
 fn large_numbers_are_near_enough() {
     let power = |exponent: i32| (0..exponent).fold(1.0_f64, |power, _| power * 2.0);
@@ -299,7 +302,8 @@ fn the_circle_goes_on_after_its_end() {
     assert_eq!([to(2, 3), to(8, 1), to(8, 2), to(8, 5), to(9, 1)], [5, 9, 0, 3, 0]);
 }
 
-/// A node that lacks nearly everything still leaves a position to each interval that it cuts.
+/// Even a new node that should own nearly the whole ring leaves at least one position of each
+/// interval that it cuts to the old owner.
 #[test]
 fn an_owner_keeps_the_end_of_its_interval() {
     let mut ring = TokenRing::new(Token(9_999));
@@ -316,7 +320,7 @@ fn a_position_is_won_by_the_lower_id() {
     assert_eq!(ring.owner(Token(1)), Some(3));
 }
 
-/// Two zones, six nodes: the list is as long as it was asked to be.
+/// With six nodes in only two zones, the preference list still has the requested length.
 #[test]
 fn a_preference_list_is_filled_up_from_known_zones() {
     let ring = ring_of(&[(0, 1), (2, 2), (4, 3), (6, 4), (8, 5), (10, 6)]);

@@ -15,7 +15,7 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
-    /// A request from the host: this node coordinates it.
+    /// Starts to coordinate a client request.
     pub(super) fn on_request(
         &mut self,
         id: RequestId,
@@ -74,15 +74,16 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// A stamp above all that this node knows of, and never given before: a counter is handed out
-    /// only once the disk has set it aside.
+    /// Returns a new stamp that is higher than every stamp this node has seen. The stamp is never
+    /// reused, because its counter is reserved on disk before the stamp is sent.
     fn next_stamp(&mut self, effects: &mut Effects<Self>) -> Stamp {
         self.used.stamp += 1;
         self.reserve(effects);
         Stamp { counter: self.used.stamp, writer: self.config.id }
     }
 
-    /// Sets counters aside, many at once. What uses them waits for `reserving`.
+    /// Reserves a batch of counter values on disk, if the reserved ones are used up. A message that
+    /// uses them must wait for `reserving`.
     fn reserve(&mut self, effects: &mut Effects<Self>) {
         if self.used.stamp > self.reserved.stamp || self.used.question > self.reserved.question {
             let more = self.config.reserved_at_once.max(1) - 1;
@@ -127,7 +128,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
                 }
             };
             if node == self.config.id {
-                // Our own disk keeps the order: the copy follows what was set aside for it.
+                // No need to wait for the reservation here: our own disk writes in order, so the
+                // copy becomes durable after it.
                 self.receive(node, message, effects);
             } else {
                 effects.send(node, message, self.reserving);
@@ -135,7 +137,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// A copy holds a version. Counts it once per node, for every request that waits for it.
+    /// Handles a replica's acknowledgement that it holds a version. Each node counts once, for
+    /// every request that waits for that version.
     pub(super) fn on_stored(
         &mut self,
         from: ReplicaId,
@@ -261,8 +264,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// A replica goes by another ring. If it is later than ours, we need it too; if it is earlier,
-    /// the replica looks for ours, and we ask again.
+    /// Handles a refusal from a replica with a different ring. If that ring is newer, asks the host
+    /// for it. If it is older, the replica fetches our ring, and the request is retried later.
     pub(super) fn on_other_ring(&mut self, epoch: RingEpoch, effects: &mut Effects<Self>) {
         if epoch > self.ring.epoch {
             effects.push(Effect::Ask(Ask::Ring { at_least: epoch }));
@@ -298,7 +301,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// Names a stand-in for every owner that is silent and has none, as long as there are any.
+    /// Assigns a stand-in to every silent owner that has none, for as long as stand-ins are
+    /// available.
     fn turn_to_stand_ins(&self, operation: &mut Operation<V>) {
         let answered = match &operation.phase {
             Phase::Asking { heard, .. } => *heard,
@@ -342,7 +346,7 @@ pub(super) fn give_up<V: Clone + Debug + Eq + Ord + Hash>(
     effects.push(Effect::Answer { id: operation.request, answer, after: IoNumber::NONE });
 }
 
-/// The numbers of copies that a request names.
+/// Returns the quorum sizes that a request specifies.
 fn quorums<V>(request: &Request<V>) -> [Option<u8>; 2] {
     match *request {
         Request::Write { w, order: Order::OwnCounter, .. } => [Some(w), None],

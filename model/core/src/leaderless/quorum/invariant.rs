@@ -13,11 +13,11 @@ use crate::ids::ReplicaId;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// The relations between the fields of one node; names the one that is broken.
+/// Checks the invariants that relate the fields of one node.
 ///
 /// # Errors
 ///
-/// The name of the broken invariant.
+/// Returns the name of the violated invariant.
 pub fn node_is_sound<V: Clone + Debug + Eq + Ord + Hash>(
     node: &Quorum<V>,
 ) -> Result<(), &'static str> {
@@ -43,7 +43,7 @@ pub fn node_is_sound<V: Clone + Debug + Eq + Ord + Hash>(
     checks.into_iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, name)| Err(name))
 }
 
-/// `STAMP-1`: equal stamps, equal values.
+/// Checks `STAMP-1`: versions with equal stamps have equal values.
 #[must_use]
 pub fn stamps_name_one_value<V: Eq>(versions: &[&Version<V>]) -> bool {
     versions.iter().enumerate().all(|(number, a)| {
@@ -63,12 +63,13 @@ pub fn copies_never_go_back<V: Clone + Debug + Eq + Ord + Hash>(
         && hints.all(|(owner, version)| Some(version.stamp) <= stamp(after.hints.get(owner)))
 }
 
-/// `COPY-2`: what a node says it holds is on its disk; `STAMP-2`: what names a request or a
-/// version is set aside on the disk of the node that chose it. Names the one that is broken.
+/// Checks a message against the disk of its sender. A copy that the message acknowledges or returns
+/// must be on that disk (`COPY-2`). A question number or stamp that the sender chose must be
+/// reserved on that disk (`STAMP-2`).
 ///
 /// # Errors
 ///
-/// The name of the broken invariant.
+/// Returns the name of the violated invariant.
 pub fn is_durable<V>(
     speaker: ReplicaId,
     disk: &Durable<V>,
@@ -97,7 +98,8 @@ pub fn is_durable<V>(
     if holds { Ok(()) } else { Err(name) }
 }
 
-/// `ACK-1`: at least `w` different disks hold `stamp` or something later, for any owner.
+/// Checks `ACK-1`: at least `w` different disks hold `stamp` or a later stamp, either as an owner's
+/// copy or as a hint.
 #[must_use]
 pub fn is_on_enough_disks<'a, V: 'a>(
     disks: impl Iterator<Item = &'a Durable<V>>,

@@ -4,7 +4,8 @@ use crate::ids::{ReplicaId, Tick};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-/// The version number of a ring: which nodes own what. Never decreases on one node.
+/// The version number of a ring, which assigns owners to registers. It never decreases on any one
+/// node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RingEpoch(pub u64);
@@ -17,57 +18,60 @@ pub struct Ring {
     pub epoch: RingEpoch,
     /// The N owners, each a different node.
     pub owners: Vec<ReplicaId>,
-    /// Who stands in for silent owners in a sloppy quorum, in this order. Disjoint from `owners`.
+    /// The nodes that stand in for silent owners in a sloppy quorum, in order of preference. None
+    /// of them is in `owners`.
     pub stand_ins: Vec<ReplicaId>,
 }
 
-/// Which copies count.
+/// The set of nodes whose copies count toward a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Placement {
-    /// Those of the owners alone.
+    /// Only the owners' copies count.
     Strict,
-    /// Those of stand-ins too, once owners were silent (SOSP 2007, section 4.6). No read is sure
-    /// to meet any write.
+    /// The copies on stand-ins count too, once owners have failed to answer (SOSP 2007, section
+    /// 4.6). A read is then not guaranteed to see any given write.
     Sloppy,
 }
 
-/// What a replica does with a request of another ring.
+/// What a replica does with a request from a different ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ForeignEpoch {
-    /// Refuses it, and says which ring it knows.
+    /// The replica refuses the request, and reports the epoch of its own ring.
     Refuse,
-    /// Takes it, as SOSP 2007 does. Two coordinators with different rings may then use quorums
-    /// that share no node.
+    /// The replica accepts the request, as in SOSP 2007. Two coordinators with different rings may
+    /// then use quorums that share no node.
     Accept,
 }
 
-/// Who a node is, and the limits and options of its register.
+/// A node's id, and the limits and options of its register.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Config {
-    /// This node.
+    /// The id of this node.
     pub id: ReplicaId,
-    /// The ring it knows when it starts.
+    /// The ring that the node starts with.
     pub ring: Ring,
-    /// Which copies count.
+    /// Whether quorums are strict or sloppy.
     pub placement: Placement,
-    /// What to do with a request of another ring.
+    /// What to do with a request from a different ring.
     pub foreign_epoch: ForeignEpoch,
-    /// The interval between retries. A sloppy quorum also turns to stand-ins then.
+    /// The interval between retries. In a sloppy quorum, a retry also goes to stand-ins.
     pub retry_interval: Tick,
-    /// Give a request up when the timer fires for it once more than this.
+    /// The maximum number of retries. A request fails when the retry timer fires once more after
+    /// that.
     pub retries_max: u8,
-    /// How many counters and request numbers one disk write reserves. At least 1.
+    /// The number of stamp counters and question numbers that one disk write reserves. It must be
+    /// at least 1.
     pub reserved_at_once: u64,
 }
 
-/// The place of a version in the order of all versions of its register. The field order is the
-/// comparison order.
+/// The position of a version in the order of all versions of its register. Stamps compare by
+/// counter first, and then by writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Stamp {
-    /// Above every counter that the writer knew of.
+    /// A counter that is higher than every counter that the writer had seen.
     pub counter: u64,
-    /// The node that coordinated the write; decides between equal counters.
+    /// The node that coordinated the write. It breaks ties between equal counters.
     pub writer: ReplicaId,
 }
 
@@ -75,7 +79,7 @@ pub struct Stamp {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Version<V> {
-    /// Its place in the order.
+    /// The version's position in the order of all versions.
     pub stamp: Stamp,
     /// The value.
     pub value: V,
@@ -84,58 +88,62 @@ pub struct Version<V> {
 /// How a write gets its stamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Order {
-    /// Above what its coordinator happens to know: one round less, and a write may be ordered
-    /// before one that was answered earlier.
+    /// The stamp is higher than those that the coordinator has seen so far. This saves one round
+    /// trip, but a write may be ordered before a write that was answered earlier.
     OwnCounter,
-    /// Above what `r` copies hold (Lynch & Shvartsman 1997).
+    /// The coordinator first asks `r` replicas for their copies, and picks a higher stamp (Lynch &
+    /// Shvartsman 1997).
     AskFirst {
-        /// How many copies are asked for.
+        /// The number of replicas that must answer.
         r: u8,
     },
 }
 
-/// What a read does about copies that are behind.
+/// What a read does about stale replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Repair {
-    /// Nothing.
+    /// The read does not repair them.
     None,
-    /// Sends them what it found, and answers without waiting (SOSP 2007, section 5).
+    /// The read sends them the version that it found, and answers without waiting (SOSP 2007,
+    /// section 5).
     Asynchronous,
-    /// Answers only when `w` copies hold what it found (Attiya, Bar-Noy & Dolev 1995).
+    /// The read answers only once `w` replicas hold the version that it found (Attiya, Bar-Noy &
+    /// Dolev 1995).
     Blocking {
-        /// How many copies must hold it.
+        /// The number of replicas that must hold the version.
         w: u8,
     },
 }
 
-/// What a client may ask any node.
+/// A client request, which may be sent to any node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Request<V> {
     /// Replace the value.
     Write {
         /// The new value.
         value: V,
-        /// How many copies must hold it before the answer.
+        /// The number of replicas that must hold the value before the write is answered.
         w: u8,
-        /// How it is ordered among the others.
+        /// How the write gets its stamp.
         order: Order,
     },
-    /// Say what the value is.
+    /// Read the value.
     Read {
-        /// How many copies are asked for.
+        /// The number of replicas that must answer.
         r: u8,
-        /// What is done about those that are behind.
+        /// How stale replicas are repaired.
         repair: Repair,
     },
 }
 
-/// How a request ends.
+/// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Answer<V> {
-    /// As many copies as were asked for hold the value.
+    /// The requested number of replicas hold the value, under this stamp.
     Written(Stamp),
-    /// The highest version among as many copies as were asked for; nothing if they held nothing.
+    /// The highest version among the requested number of replicas, or `None` if none of them held a
+    /// value.
     Found(Option<Version<V>>),
     /// The quorum is 0 or exceeds the number of copies. The request has no effect.
     NoSuchQuorum {
@@ -148,47 +156,49 @@ pub enum Answer<V> {
     Unavailable,
 }
 
-/// What nodes say to each other. Messages may be lost, delayed, reordered and duplicated.
+/// The messages between nodes. They may be lost, delayed, reordered and duplicated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message<V> {
-    /// "By ring `epoch`, keep this; if `keep_for` names a node, keep it in that node's stead."
+    /// Asks a replica to store a version, either as its own copy or as a hint for the owner
+    /// `keep_for`.
     Store {
-        /// The speaker's ring.
+        /// The epoch of the sender's ring.
         epoch: RingEpoch,
-        /// What to keep.
+        /// The version to store.
         version: Version<V>,
-        /// The silent owner in whose stead it is kept.
+        /// If the receiver is a stand-in, the silent owner that it replaces.
         keep_for: Option<ReplicaId>,
     },
-    /// "I hold `stamp`, or something later, durably."
+    /// The reply to `Store`: the sender durably holds the version `stamp`, or a later one.
     Stored {
-        /// The ring of the request.
+        /// The ring epoch of the request.
         epoch: RingEpoch,
-        /// What was to be kept.
+        /// The stamp of the version that was to be stored.
         stamp: Stamp,
     },
-    /// "By ring `epoch`, what do you hold? This is my question `number`."
+    /// Asks a replica for its copy.
     Question {
-        /// The speaker's ring.
+        /// The epoch of the sender's ring.
         epoch: RingEpoch,
-        /// Names the question among all that the speaker ever asks.
+        /// The number of the question, unique among all questions that the sender ever asks.
         number: u64,
-        /// The silent owner in whose stead an answer is wanted.
+        /// If the receiver is a stand-in, the silent owner that it replaces.
         instead_of: Option<ReplicaId>,
     },
-    /// "When your question `number` reached me I held `version` durably."
+    /// The reply to `Question`: the copy that the sender held when the question arrived. It is sent
+    /// only once that copy is durable.
     Copy {
-        /// The ring of the question.
+        /// The ring epoch of the question.
         epoch: RingEpoch,
-        /// The question.
+        /// The number of the question.
         number: u64,
         /// The copy, if there is one.
         version: Option<Version<V>>,
     },
-    /// "I know ring `epoch`, and take no part in requests of another."
+    /// Refuses a request because the sender has a different ring.
     OtherRing {
-        /// The speaker's ring.
+        /// The epoch of the sender's ring.
         epoch: RingEpoch,
     },
 }
@@ -197,7 +207,7 @@ pub enum Message<V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Timer {
-    /// Some request waits for answers.
+    /// Retries the requests that still wait for answers.
     Retry,
 }
 
@@ -209,20 +219,20 @@ pub enum Write<V> {
     Copy(Version<V>),
     /// Replace the copy kept for a silent owner.
     Hint {
-        /// Whose copy it is.
+        /// The owner that the copy is kept for.
         owner: ReplicaId,
         /// The copy.
         version: Version<V>,
     },
-    /// Whatever is not above these may be handed out before a crash, and is not handed out after
-    /// one.
+    /// Reserves the counter values up to these limits. The node may use them until it crashes, and
+    /// never uses them after a crash.
     Reserve {
-        /// Counters of stamps.
+        /// The highest reserved stamp counter.
         stamps: u64,
-        /// Numbers of questions.
+        /// The highest reserved question number.
         questions: u64,
     },
-    /// The ring this node goes by.
+    /// Replace the ring that this node uses.
     Ring(Ring),
 }
 
@@ -234,11 +244,11 @@ pub struct Durable<V> {
     pub copy: Option<Version<V>>,
     /// Copies kept for silent owners.
     pub hints: BTreeMap<ReplicaId, Version<V>>,
-    /// No stamp that this node gave has a higher counter.
+    /// An upper bound on the counters of all stamps that this node has issued.
     pub stamps: u64,
-    /// No question that this node asked has a higher number.
+    /// An upper bound on the numbers of all questions that this node has asked.
     pub questions: u64,
-    /// The latest ring that it was given, if any.
+    /// The latest ring that the host has provided, if any.
     pub ring: Option<Ring>,
 }
 
@@ -251,9 +261,9 @@ impl<V> Default for Durable<V> {
 /// What a node asks of its host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Ask {
-    /// Find a ring of at least this epoch, and tell it by [`Told::Ring`].
+    /// Find a ring of at least this epoch, and report it with [`Told::Ring`].
     Ring {
-        /// An epoch that some node knows.
+        /// An epoch that another node is known to have.
         at_least: RingEpoch,
     },
 }
@@ -261,6 +271,6 @@ pub enum Ask {
 /// What the host tells its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Told {
-    /// There is this ring.
+    /// The host has found this ring.
     Ring(Ring),
 }

@@ -1,14 +1,15 @@
 //! A quorum register with N copies: writes wait for W copies, reads for R, both chosen per request.
 //!
-//! Every node is a *replica*, which keeps a copy, and a *request coordinator*, which asks the
-//! owners of the register and counts who answered. A copy is a value with a *stamp*; stamps are
-//! totally ordered and the highest wins. What a table of many registers adds is one machine per
-//! register that has requests open: between requests everything is on the disk.
+//! Every node is both a *replica*, which keeps a copy, and a *request coordinator*, which contacts
+//! the owners of the register and counts their answers. A copy is a value with a *stamp*. Stamps
+//! are totally ordered, and the highest wins. A table of many registers would need one machine for
+//! each register with open requests, because between requests all state is on the disk.
 //!
-//! R + W > N makes every read meet every answered write. It does not make reads linearizable: a
-//! read that overlaps a write may find the new value and the next one the old. For that, a write
-//! first asks R copies for the highest stamp ([`Order::AskFirst`]) and a read leaves what it found
-//! on W copies before it answers ([`Repair::Blocking`]).
+//! With R + W > N, every read reaches at least one copy of every acknowledged write. That alone
+//! does not make reads linearizable: a read that overlaps a write may find the new value, and the
+//! next read the old value. Linearizability needs two more steps. A write first asks R copies for
+//! the highest stamp ([`Order::AskFirst`]), and a read stores what it found on W copies before it
+//! answers ([`Repair::Blocking`]).
 //!
 //! Source: `DeCandia` et al., SOSP 2007, sections 4.5 and 4.6 (N, R, W, sloppy quorum); Gifford 1979
 //! (quorums); Attiya, Bar-Noy & Dolev 1995 (write-back); Lynch & Shvartsman 1997 (writers that ask
@@ -17,18 +18,20 @@
 //! Differences from the sources:
 //! * Disks are asynchronous: a copy is acknowledged, and shown to a reader, only once it is
 //!   durable.
-//! * Stamps are counters with the writer's id, not version vectors: one value per key, no siblings.
-//! * A request carries the *epoch* of the ring that its coordinator knows. A replica with another
-//!   ring refuses it ([`ForeignEpoch::Refuse`]); SOSP 2007 does not.
-//! * A stand-in keeps a copy for a silent owner (section 4.6) and answers in its name. It does not
-//!   yet hand the copy over when the owner returns.
-//! * No rule carries data from one ring to the next: guarantees are those of one epoch.
+//! * Stamps are counters with the writer's id, not version vectors. So there is one value per key,
+//!   and no siblings.
+//! * A request carries the *epoch* of the coordinator's ring. A replica with a different ring
+//!   refuses the request ([`ForeignEpoch::Refuse`]), which it does not in SOSP 2007.
+//! * A *stand-in* (fallback node) keeps a copy for an owner that does not answer (section 4.6), and
+//!   answers in the owner's place. It does not hand the copy over when the owner returns.
+//! * No data is moved from one ring to the next, so the guarantees hold only within one epoch.
 //!
 //! Invariants (checked by [`invariant`] and by the model):
-//! * `STAMP-1` a stamp names one value, for ever.
-//! * `STAMP-2` no stamp and no question is used twice, not even after a crash.
+//! * `STAMP-1` a stamp always identifies the same value.
+//! * `STAMP-2` no stamp and no question number is used twice, not even after a crash. A *question*
+//!   asks a replica for its copy.
 //! * `COPY-1` the stamp of a copy never decreases.
-//! * `COPY-2` what a node says it holds is on its disk.
+//! * `COPY-2` a copy that a node acknowledges or returns is on its disk.
 //! * `ACK-1` an answered write is on the disks of W different nodes.
 //! * `VALUE-1` a read returns a value that a client asked to write.
 //! * `EPOCH-1` a replica takes part in no request of another ring.
@@ -54,43 +57,43 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// No register gets there at a million writes a second for thousands of years. Keeps a garbled
-/// stamp from using the counters up.
+/// The highest accepted stamp counter, which keeps a corrupt stamp from exhausting the counters. At
+/// a million writes per second, reaching it would take thousands of years.
 const COUNTER_MAX: u64 = 1 << 60;
 
-/// What a request still waits for.
+/// The phase of an open request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Phase<V> {
-    /// For `r` copies to say what they hold.
+    /// Waiting for `r` replicas to return their copies.
     Asking {
-        /// Names the question. Never used twice, not even after a restart.
+        /// The number of the question. It is never used twice, not even after a restart.
         number: u64,
         /// How many copies must answer.
         r: u8,
-        /// Who answered.
+        /// The nodes that have answered.
         heard: ReplicaSet,
         /// The highest version among the answers.
         best: Option<Version<V>>,
-        /// Who answered with that version. Invariant: a part of `heard`.
+        /// The nodes that answered with that version. Invariant: a subset of `heard`.
         at: ReplicaSet,
     },
-    /// For `w` copies to hold `version` durably.
+    /// Waiting for `w` replicas to hold `version` durably.
     Storing {
-        /// What is stored.
+        /// The version that is being stored.
         version: Version<V>,
-        /// How many copies must hold it.
+        /// The number of replicas that must hold the version.
         w: u8,
-        /// Who does.
+        /// The nodes that hold the version.
         held: ReplicaSet,
     },
 }
 
-/// What a request wants in the end.
+/// The goal of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Purpose<V> {
-    /// To write this value to `w` copies.
+    /// Write this value to `w` replicas.
     Write { value: V, w: u8 },
-    /// To read.
+    /// Read the register.
     Read { repair: Repair },
 }
 
@@ -100,13 +103,13 @@ struct Operation<V> {
     request: RequestId,
     purpose: Purpose<V>,
     phase: Phase<V>,
-    /// How often the retry timer fired for it.
+    /// The number of times that the retry timer has fired for this request.
     retries: u8,
-    /// Who stands in, and for which silent owner. Empty in a strict quorum.
+    /// The stand-ins, each mapped to the silent owner that it replaces. Empty in a strict quorum.
     stand_ins: BTreeMap<ReplicaId, ReplicaId>,
 }
 
-/// What a node will not hand out again after a crash.
+/// The counters whose values a node must not reuse after a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Counters {
     /// The highest counter of a stamp.
@@ -119,26 +122,26 @@ struct Counters {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Quorum<V> {
     config: Config,
-    /// The ring this node knows: that of the configuration, or a later one that it was given.
+    /// This node's ring: the one from the configuration, or a later one that the host has provided.
     ring: Ring,
     /// The copy that this node keeps as an owner.
     copy: Option<Version<V>>,
-    /// Copies that this node keeps for owners who were silent.
+    /// The copies that this node keeps as a stand-in, by owner.
     hints: BTreeMap<ReplicaId, Version<V>>,
-    /// The highest used or seen in this incarnation.
+    /// The highest counter values used or seen since this node started.
     used: Counters,
-    /// What the disk has set aside for this node, once every write on its way is durable.
-    /// Invariant: at least `used`, as far as it was handed out by this node.
+    /// The counter values that are reserved on disk once every write in flight is durable.
+    /// Invariant: they cover every value that this node has handed out itself.
     reserved: Counters,
-    /// The write that holds `reserved`; 0 once it is durable.
+    /// The I/O that writes `reserved`, or 0 once it is durable.
     reserving: IoNumber,
     issued: IoNumber,
     persisted: IoNumber,
-    /// Answers of this node to itself that wait for its disk.
+    /// The replies from this node to itself that wait for its disk.
     to_self: Vec<(IoNumber, Message<V>)>,
     /// Requests that this node coordinates, in the order of arrival.
     operations: Vec<Operation<V>>,
-    /// An invariant broke: silent from then on.
+    /// Whether an invariant was violated. If so, the node ignores every input.
     halted: bool,
 }
 
@@ -181,7 +184,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Quorum<V> {
             ring: told.unwrap_or_else(|| config.ring.clone()),
             copy,
             hints,
-            // Whatever was set aside may have been used before the crash.
+            // Any reserved value may have been used before the crash.
             used: reserved,
             reserved,
             reserving: IoNumber::NONE,
@@ -200,7 +203,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Quorum<V> {
         match input {
             Input::Timer(Timer::Retry) => self.on_retry(effects),
             Input::Receive { from, message } => {
-                // A known id, so that sets of replicas can hold it; and no message to oneself.
+                // Ignore a sender whose id does not fit in a replica set, and a message that claims
+                // to be from this node.
                 if from.0 < ReplicaSet::IDS && from != self.config.id {
                     self.receive(from, message, effects);
                 }
@@ -253,8 +257,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// The host has found a later ring. Requests of the earlier one end, since no replica may
-    /// answer them any more.
+    /// Adopts a later ring from the host. The open requests of the earlier ring fail, since
+    /// replicas may no longer answer them.
     fn on_ring(&mut self, ring: Ring, effects: &mut Effects<Self>) {
         if ring.epoch <= self.ring.epoch {
             return;
@@ -267,14 +271,15 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         effects.push(Effect::Disarm { timer: Timer::Retry });
     }
 
-    /// Starts making something durable.
+    /// Issues a disk write, and returns the number of its I/O.
     fn write(&mut self, write: Write<V>, effects: &mut Effects<Self>) -> IoNumber {
         self.issued.0 += 1;
         effects.push(Effect::Write { io: self.issued, write });
         self.issued
     }
 
-    /// What an effect must wait for if it may only leave once everything decided here is durable.
+    /// Returns the I/O that an effect must wait for if it requires all earlier writes to be
+    /// durable.
     fn everything(&self) -> IoNumber {
         if self.issued > self.persisted { self.issued } else { IoNumber::NONE }
     }
@@ -331,7 +336,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         self.operations.len()
     }
 
-    /// Whether a read waits until enough copies hold what it found.
+    /// Returns whether some read is writing back, that is, waiting until enough replicas hold the
+    /// version that it found.
     #[must_use]
     pub fn writes_back(&self) -> bool {
         self.operations.iter().any(|it| {
@@ -339,13 +345,13 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         })
     }
 
-    /// The least number of times that the retry timer fired for a request that is still open.
+    /// Returns the lowest retry count among the open requests.
     #[must_use]
     pub fn retries_min(&self) -> Option<u8> {
         self.operations.iter().map(|it| it.retries).min()
     }
 
-    /// The largest such number.
+    /// Returns the highest retry count among the open requests.
     #[must_use]
     pub fn retries_max(&self) -> Option<u8> {
         self.operations.iter().map(|it| it.retries).max()
@@ -366,7 +372,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         })
     }
 
-    /// Whether the news that `from` holds this version would still count.
+    /// Returns whether an acknowledgement that `from` holds this version would still count.
     #[must_use]
     pub fn awaits_stored(&self, from: ReplicaId, stamp: Stamp) -> bool {
         self.operations.iter().any(|it| match &it.phase {

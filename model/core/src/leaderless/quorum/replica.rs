@@ -7,8 +7,8 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
-    /// Keeps a version unless a later one is kept already, and acknowledges once whatever is kept
-    /// is durable.
+    /// Stores a version unless a later one is already stored, and acknowledges it once the stored
+    /// copy is durable.
     pub(super) fn on_store(
         &mut self,
         from: ReplicaId,
@@ -47,7 +47,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         self.say(from, Message::Stored { epoch, stamp }, durable, effects);
     }
 
-    /// Shows the copy once it is durable: a reader that saw it may rely on it.
+    /// Answers a question with the local copy. The answer waits until the copy is durable, because
+    /// the reader may rely on it.
     pub(super) fn on_question(
         &mut self,
         from: ReplicaId,
@@ -67,8 +68,9 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         self.say(from, Message::Copy { epoch, number, version }, shown, effects);
     }
 
-    /// `EPOCH-1`: quorums intersect within one ring only, so a request of another ring gets no
-    /// answer that counts. A node that is behind looks for the later ring.
+    /// Refuses a request from a different ring, and returns whether it did (`EPOCH-1`). Quorums
+    /// intersect only within one ring, so such a request must not get an answer that counts. If the
+    /// request's ring is newer, this node asks its host for it.
     fn refuses(&mut self, from: ReplicaId, epoch: RingEpoch, effects: &mut Effects<Self>) -> bool {
         let own = self.ring.epoch;
         if epoch == own || self.config.foreign_epoch == ForeignEpoch::Accept {

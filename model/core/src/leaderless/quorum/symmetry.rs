@@ -1,5 +1,6 @@
-//! Nodes that coordinate nothing are interchangeable: renaming them gives a state that behaves the
-//! same. Those that give stamps are not, because their ids decide between equal counters.
+//! Symmetry for the model checker. Nodes that coordinate no request are interchangeable: renaming
+//! them gives a state that behaves the same. Nodes that issue stamps are not, because their ids
+//! break ties between equal counters.
 
 use super::{Durable, Operation, Phase, Quorum, Write};
 use crate::group::Rename;

@@ -95,7 +95,7 @@ fn stored(version: &Version<u8>) -> Said {
 fn a_write_goes_to_all_and_waits_for_w_different_nodes() {
     let mut coordinator = node(3, Placement::Strict);
     let said = sends(&request(&mut coordinator, 7, write(1, 2)));
-    // The stamp is set aside by I/O 1, and no message mentions it before.
+    // I/O 1 reserves the stamp, so every message with the stamp waits for that I/O.
     let store = Message::Store { epoch: EPOCH, version: version(1, 3, 1), keep_for: None };
     let expected: Vec<_> = (0..3).map(|to| (to, store.clone(), 1)).collect();
     assert_eq!(said, expected);
@@ -131,7 +131,7 @@ fn a_copy_is_acknowledged_and_shown_only_once_it_is_durable() {
     assert_eq!(sends(&receive(&mut owner, 4, question.clone())), [(4, shown.clone(), 1)]);
     step(&mut owner, Input::Persisted(IoNumber(1)));
     assert_eq!(sends(&receive(&mut owner, 4, question)), [(4, shown, 0)]);
-    // Repeated: no second write, the same answer.
+    // A repeated `Store` causes no second write, and gets the same answer.
     let again = receive(&mut owner, 3, store);
     assert_eq!((again.len(), sends(&again)), (1, vec![(3, stored(&version(1, 3, 1)), 0)]));
 }
@@ -166,7 +166,8 @@ fn stamps_and_questions_are_not_used_again_after_a_crash() {
     assert!(matches!(said[0].1, Message::Question { number: 2, .. }));
 }
 
-/// SOSP 2007, section 4.6: the next nodes of the preference list stand in, and name the owner.
+/// SOSP 2007, section 4.6: the next nodes of the preference list stand in for silent owners, and
+/// are told which owner they replace.
 #[test]
 fn stand_ins_count_in_a_sloppy_quorum_only() {
     for (placement, expected) in
@@ -231,7 +232,7 @@ fn another_ring_is_refused_and_whoever_is_behind_looks_for_it() {
     let effects = receive(&mut owner, 3, of_ring(2));
     assert_eq!(effects[0], Effect::Ask(Ask::Ring { at_least: RingEpoch(2) }));
     assert_eq!(sends(&effects), [(3, refused, 0)]);
-    // A new ring ends the requests of the old one, and is durable before any message names it.
+    // A new ring ends the requests of the old ring, and is durable before any message mentions it.
     request(&mut owner, 7, write(1, 3));
     let told = step(&mut owner, Input::Told(Told::Ring(ring(2, &[0, 1], &[]))));
     assert_eq!(answers(&told), [(7, Answer::Unknown)]);
@@ -291,7 +292,8 @@ fn any_request() -> impl Strategy<Value = Request<u8>> {
     ]
 }
 
-/// A version that names `node` as its writer is one that the node has made: no other node makes them.
+/// Returns whether a correct peer could send `message` to `node`. A version whose writer is `node`
+/// must be one that `node` has issued.
 fn can_be_said_to(node: &Node, message: &Said) -> bool {
     let (Message::Store { version, .. } | Message::Copy { version: Some(version), .. }) = message
     else {
@@ -300,12 +302,13 @@ fn can_be_said_to(node: &Node, message: &Said) -> bool {
     version.stamp.writer != node.config.id || version.stamp.counter <= node.reserved.stamp
 }
 
-/// What may happen to a node: a message, a request, or one of three inputs by number.
+/// A generated event: a number that selects the kind of input, with the message or request to use
+/// for it.
 type Happens = (u8, Said, Request<u8>);
 
 proptest! {
-    /// Whatever arrives, in whatever order: no panic, fields in their relations, and each request
-    /// ends at most once. Moving the origin of I/O numbers commutes with stepping.
+    /// No sequence of inputs causes a panic, violates an invariant between the fields, or answers a
+    /// request twice. Rebasing the I/O numbers commutes with stepping.
     #[test]
     fn any_input_is_legal_in_any_state(
         sloppy in any::<bool>(),
@@ -358,7 +361,7 @@ proptest! {
     }
 }
 
-/// The predicates of [`super::invariant`] tell good from bad.
+/// The predicates of [`super::invariant`] accept valid states and reject invalid ones.
 #[test]
 fn what_is_said_and_what_is_on_the_disk() {
     let held =

@@ -1,4 +1,4 @@
-//! What a node knows of its open requests, and what it takes from others.
+//! Tests of how a node tracks its open requests, and of which replies it accepts.
 
 use super::*;
 
@@ -59,7 +59,7 @@ fn the_first_request_starts_the_timer() {
     assert_eq!(arms(&request(&mut it, 8, read(2))), 0);
 }
 
-/// Attiya, Bar-Noy & Dolev 1995: what was read is on enough copies before it is returned.
+/// Attiya, Bar-Noy & Dolev 1995: a read returns a value only once enough replicas hold it.
 #[test]
 fn a_read_that_writes_back_counts_who_had_it() {
     let newer = || Some(version(2, 1, 20));
@@ -69,7 +69,8 @@ fn a_read_that_writes_back_counts_who_had_it() {
     assert!(!it.writes_back());
     let answered = answers(&receive(&mut it, 1, copy(1, newer())));
     assert_eq!(answered, [(7, Answer::Found(newer()))], "both hold it already");
-    // One of the two is behind: it gets the value, and so does the third.
+    // One of the two replicas that answered is stale. It is sent the value, and so is the third
+    // replica.
     for (first, second) in [(Some(version(1, 1, 10)), newer()), (newer(), None)] {
         let mut it = node(3, Placement::Strict);
         request(&mut it, 7, blocking(2, 2));
@@ -110,7 +111,7 @@ fn an_answer_that_cannot_be_meant_does_not_count() {
     }
 }
 
-/// Set aside four at a time: one write for four requests.
+/// With four values reserved at a time, four requests need only one disk write.
 #[test]
 fn counters_are_set_aside_together() {
     for asked in [write(1, 1), read(1)] {
@@ -124,7 +125,7 @@ fn counters_are_set_aside_together() {
     }
 }
 
-/// What was set aside durably delays no request any more.
+/// Once a reservation is durable, a retry no longer waits for the disk.
 #[test]
 fn a_repeated_question_waits_for_no_disk() {
     let mut it = node(3, Placement::Strict);
@@ -172,7 +173,8 @@ fn a_copy_is_the_latest_that_came() {
     assert!(!it.is_halted());
 }
 
-/// `EPOCH-1`: the later of what the disk and the configuration know.
+/// `EPOCH-1`: a node starts with the later of the ring on its disk and the ring in its
+/// configuration.
 #[test]
 fn a_node_starts_with_the_latest_ring() {
     for (epoch, own) in [(0, false), (1, false), (2, true)] {

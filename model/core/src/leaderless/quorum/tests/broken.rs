@@ -1,4 +1,5 @@
-//! The predicates of [`super::invariant`] tell a sound node from each kind of broken one.
+//! Tests that the predicates of [`super::invariant`] accept a valid node and detect each kind of
+//! invalid one.
 
 use super::*;
 
@@ -43,7 +44,7 @@ fn an_open_write_lacks_copies_and_uses_what_was_set_aside() {
     };
     let sound = [
         storing(&[0], 5, 3),
-        // Written back: others set their own stamps aside.
+        // A write-back of another node's stamp needs no local reservation.
         storing(&[0], 6, 1),
         storing(&[0], 6, 3),
         storing(&[0, 1], 5, 3),
@@ -67,7 +68,8 @@ fn copies_and_hints_never_go_back() {
     }
 }
 
-/// `STAMP-2`: who names something has set the name aside; others need not.
+/// `STAMP-2`: the node that issues a stamp or question number must have reserved it. A node that
+/// only passes a stamp on need not.
 #[test]
 fn names_are_set_aside_by_who_gives_them() {
     let disk = Durable::<u8> { questions: 3, stamps: 2, ..Durable::default() };
