@@ -1,8 +1,8 @@
 //! Clients with session tokens, which run alongside the `sessions` workload on the same table.
 //!
-//! Each client switches between nodes and routers from one request to the next, and uses only
-//! eventually consistent reads. A client keeps one session for the whole run, and the history must
-//! satisfy all four session guarantees.
+//! Each client moves to a different node or router before every read, and uses only eventually
+//! consistent reads. A client keeps one session for the whole run, and the history must satisfy all
+//! four session guarantees.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
