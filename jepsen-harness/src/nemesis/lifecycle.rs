@@ -16,19 +16,19 @@ use crate::schedule::PlannedFault;
 pub(crate) enum Held {
     /// These do not run.
     Down { victims: Vec<usize>, how: &'static str, answering: usize },
-    /// These are stopped where they stand.
+    /// The victims are paused.
     Paused { victims: Vec<usize>, answering: usize },
-    /// These have no network.
+    /// The victims have no network.
     Unplugged { victims: Vec<usize>, answering: usize },
-    /// A condition holds between nodes.
+    /// A condition is imposed on links between nodes.
     Links(Imposed, Condition),
-    /// A condition holds between clients and nodes.
+    /// A condition is imposed on links between clients and nodes.
     Clients(Imposed, Condition),
     /// A clock or disk fault is active.
     Injected(Injected),
-    /// A node is down, and its disk is not what it was.
+    /// A node is down, and its files are damaged.
     Files(Damaged),
-    /// It was over at once.
+    /// The fault is already complete, and needs no healing.
     Done(Effect),
 }
 
@@ -83,7 +83,8 @@ async fn victim(
     hit: &[usize],
 ) -> Result<Option<usize>> {
     let nodes = cluster.size();
-    // Two faults that are injected together hit different nodes where the seed has the choice.
+    // When the victim is chosen at random, prefer a node that no other part of the same fault has
+    // hit.
     let from_drawn = || (0..nodes).map(|step| (drawn + step) % nodes);
     let fresh = |node: &usize| !hit.contains(node);
     let one = |except: Option<usize>| {

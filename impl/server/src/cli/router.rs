@@ -1,4 +1,4 @@
-//! `ringleader router`: the API without a store, in front of a cluster.
+//! `ringleader router`: serves the API in front of a cluster, without a store of its own.
 
 use super::join;
 use super::serve::{StopRequest, bind, runtime, stop_request};
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
-/// For how many seconds a router waits for its cluster at the start, by default.
+/// The default time, in seconds, that a starting router waits for its cluster.
 const JOIN_TIMEOUT: u64 = 10;
 const ATTEMPT: Duration = Duration::from_secs(1);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
@@ -57,7 +57,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (connections, with_stdin) =
         (process::client_connections(1, 0, config.threads())?, arguments.stop_with_stdin);
     let ready = Box::new(move || stop_request(with_stdin));
-    // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
+    // Keep a panic from dropping the runtime. The drop would wait for the blocking read of standard
+    // input, and the process would never exit.
     let runtime = ManuallyDrop::new(runtime()?);
     let ended =
         LocalSet::new().block_on(&runtime, route(arguments, (config, seeds), connections, ready));
@@ -65,7 +66,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     ended
 }
 
-/// The settings in the form of a node's, and the addresses to join.
+/// Loads the router's settings, and returns them as a node's `Config` together with the addresses
+/// to join.
 pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure> {
     let unusable = |error: &dyn std::fmt::Display| {
         Failure::Configuration(match &arguments.config {
@@ -102,7 +104,8 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     Ok((config, seeds))
 }
 
-/// Runs a router that takes so many client connections. `ready` is called when it has reached its cluster.
+/// Runs a router that accepts up to `connections` client connections. `ready` is called once the
+/// router has reached its cluster.
 pub(super) async fn route(
     arguments: &Arguments,
     (mut config, seeds): (Config, Vec<String>),

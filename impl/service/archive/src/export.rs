@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Write};
 
-/// What the lines of an export hold.
+/// The item images that each line of an export contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum View {
     Full,
@@ -26,7 +26,7 @@ pub enum View {
     NewAndOldImages,
 }
 
-/// Where an export goes within its bucket.
+/// The location of an export within its bucket, and the view that it writes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Export {
     pub prefix: String,
@@ -41,7 +41,8 @@ impl Export {
             .to_owned()
     }
 
-    /// Incremental exports with one prefix share their data folder.
+    /// Returns the name of a data file. Incremental exports with the same prefix share one data
+    /// folder.
     fn data(&self, number: u64) -> String {
         if self.view == View::Full {
             return self.name(&self.id, &format!("data/{number:08}.json.gz"));
@@ -129,7 +130,7 @@ impl Export {
     }
 }
 
-/// The line of a data file in `manifest-files.json`.
+/// Returns the line of `manifest-files.json` that describes a data file.
 fn describe(name: &str, file: &[u8]) -> Result<String, Error> {
     let mut lines = BufReader::new(GzDecoder::new(file)).split(b'\n');
     let count = lines.try_fold(0_u64, |count, line| line.map(|_| count + 1));

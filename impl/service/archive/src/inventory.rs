@@ -1,4 +1,5 @@
-//! What an archive holds, according to its folders and manifests. A cluster may be changing it meanwhile.
+//! Lists the contents of an archive, based on its folders and manifests. A cluster may be changing
+//! the archive at the same time.
 
 use super::catalog::entry_of;
 use super::kv::{self, Attributed};
@@ -15,7 +16,7 @@ use std::future::ready;
 
 const SOURCES_AT_ONCE: usize = 4;
 
-/// The search for a series' last intact round ends after so many that cannot be read.
+/// The search for the last intact round of a series gives up after this many unreadable rounds.
 const DAMAGED_ROUNDS_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +36,7 @@ impl Kind {
         }
     }
 
-    /// The folder that holds the sources of this kind.
+    /// Returns the folder that holds the sources of this kind.
     pub(super) fn folder(self) -> &'static str {
         match self {
             Self::Backup => "backups",
@@ -55,7 +56,7 @@ pub struct Source {
     pub table_id: Option<TableId>,
     pub(crate) generation: Option<Generation>,
     pub(crate) table_created_ms: u64,
-    /// Whether a restore has made the table.
+    /// Whether the table was created by a restore.
     pub(crate) is_restored: bool,
     pub writer: Option<Writer>,
     pub replicas: Replicas,
@@ -68,7 +69,7 @@ pub struct Source {
     /// The backup's name, if this is a backup.
     pub name: Option<String>,
     pub(crate) files: u64,
-    /// Part of the names of those files, if the backup has begun more than once.
+    /// The attempt number in the names of the data files, if the backup was started more than once.
     pub(crate) attempt: Option<u32>,
     pub items: Option<u64>,
     pub bytes: Option<u64>,
@@ -91,7 +92,7 @@ impl Source {
         format!("{}/{}", self.kind.folder(), self.id)
     }
 
-    /// When a backup was requested, which its id tells.
+    /// Returns the time at which a backup was requested, which is encoded in its id.
     pub(crate) fn started_ms(&self) -> Option<u64> {
         self.id.split_once('-').filter(|_| self.kind != Kind::Series)?.0.parse().ok()
     }
@@ -103,7 +104,8 @@ impl Source {
             (Some(description.id), description.created_unix_ms);
     }
 
-    /// A manifest, if it is there and intact.
+    /// Returns the manifest if it was read successfully. Returns `None` if it is missing, damaged
+    /// or refused, and notes the last two cases in `damage`.
     fn accept<T>(&mut self, read: Result<T, Error>) -> Result<Option<T>, Error> {
         match read {
             Err(Error::Missing(_)) => {}
@@ -119,7 +121,8 @@ impl Archive {
     pub async fn inventory(&self) -> Result<Vec<Source>, Error> {
         self.check().await?;
         let (mut all, mut failed) = (Vec::new(), Vec::new());
-        // A series is deleted after its backup is finished, so this order finds at least one of them.
+        // A series is deleted only after its backup is finished, so listing the series first finds
+        // at least one of the two.
         for kind in [Kind::Series, Kind::Backup, Kind::Kv] {
             let mut ids = self.names_below(&entry_of(kind.folder())).await?;
             ids.extend(self.objects.folders(kind.folder()).await?);
@@ -134,8 +137,9 @@ impl Archive {
             }
         }
         for (kind, id, error) in failed {
-            // A failure is that of one source only if others can be read, and the archive still answers.
-            // That includes a missing key, because another cluster may have written the source.
+            // Attribute a failure to a single source only if other sources can be read and the
+            // archive is still reachable. This also applies to a missing master key, because
+            // another cluster may have written the source.
             let is_local =
                 matches!(error, Error::Unavailable(_) | Error::Refused(_)) || error.lacks_key();
             if all.iter().all(|it| it.times.is_none()) || !is_local {
@@ -178,7 +182,8 @@ impl Archive {
         if !has_entry().await? {
             return Ok(source);
         }
-        // Its cluster may have finished the source, or begun to delete it, between the two reads.
+        // Read the manifests again, because the cluster may have finished the source, or begun to
+        // delete it, between the two reads above.
         let mut source = self.read_manifests(kind, id).await?;
         if source.table.is_none() && has_entry().await? {
             let (location, folder) = (&self.location, source.folder());
@@ -188,7 +193,8 @@ impl Archive {
         Ok(source)
     }
 
-    /// Names the table of a damaged source, if the catalog can.
+    /// Fills in the table and the name of a damaged source from its catalog entry, if that can be
+    /// read.
     async fn with_entry(&self, source: Source) -> Source {
         match self.entry(&source.folder()).await {
             Ok(entry) => Source { table: Some(entry.table), name: entry.name, ..source },

@@ -26,7 +26,8 @@ pub struct Backup {
     pub bytes: u64,
 }
 
-/// A manifest with its writer. A [`Backup`] is also part of a cursor, whose form cannot grow.
+/// A manifest together with its writer. The writer is not a field of [`Backup`], because that type
+/// is also part of a cursor, whose encoding cannot be extended.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Attributed<B> {
     #[serde(flatten)]

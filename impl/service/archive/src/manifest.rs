@@ -1,4 +1,5 @@
-//! What describes the content of an archive, and where everything is. The names of fields are part of the format.
+//! The manifests that describe an archive's content, and the layout of its files. The names of the
+//! fields are part of the format.
 //!
 //! | file | content |
 //! |---|---|
@@ -24,7 +25,8 @@ pub type Entry = (Vec<u8>, PackedItem);
 /// The other regions of a global table, and none for an ordinary table. Earlier releases did not record them.
 pub type Replicas = Option<Vec<String>>;
 
-/// The history of the cluster that has written a manifest. Earlier releases wrote none.
+/// Identifies the cluster that wrote a manifest, and the branch of that cluster's history. The
+/// manifests of earlier releases have no writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Writer {
     pub cluster: String,
@@ -35,7 +37,8 @@ pub struct Writer {
     pub since_ms: u64,
 }
 
-/// A table at one time. It needs no file outside its folder.
+/// The manifest of a backup, which holds a table as of one time. A backup depends on no file
+/// outside its folder.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Backup {
     pub name: String,
@@ -56,7 +59,7 @@ pub struct Backup {
     pub replicas: Replicas,
 }
 
-/// What one round has added to a series.
+/// The manifest of one round, which lists what the round added to its series.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Round {
     pub table_arn: String,
@@ -135,7 +138,7 @@ pub fn series_data(series: SeriesId, name: &str) -> String {
     format!("{}/data/{name}", series_folder(series))
 }
 
-/// The name of a new data file within its series.
+/// Returns the name of a new data file, relative to the data folder of its series.
 ///
 /// Later rounds get subfolders, because a file system's folder holds only some millions of files, and expiry then need
 /// not read the names of newer files.
@@ -148,7 +151,7 @@ pub fn data_name(round: u64, random: u64) -> String {
     }
 }
 
-/// The round of a file of a series, given the last part of its name.
+/// Returns the round to which a file of a series belongs, given the last part of the file's name.
 pub(crate) fn round_of(name: &str) -> Option<u64> {
     name.get(..12)?.parse().ok()
 }
@@ -162,8 +165,9 @@ impl Archive {
         self.read_json(&round_manifest(series, number)).await
     }
 
-    /// The last of some rounds, or an earlier one if that cannot be read. A search then gets past manifests that its time
-    /// does not need. The steps double, because all old manifests may be in cold storage.
+    /// Reads the last round in `numbers`, or an earlier one if that round cannot be read. This lets
+    /// a search get past unreadable manifests that its target time does not need. The steps back
+    /// double in size, because all old manifests may be in cold storage.
     async fn nearest_round(
         &self,
         series: SeriesId,
@@ -197,7 +201,8 @@ impl Archive {
                 Ok((low, round, base))
             }
             _ => {
-                // The search may have passed over the round that covers the time.
+                // The search may have skipped the round that covers the time because it was
+                // unreadable. If so, report that round's error.
                 if low > window.first_round {
                     self.round(window.series, low - 1).await?;
                 }

@@ -1,4 +1,4 @@
-//! The file that shows that a location is an archive, and not the place where one should be mounted.
+//! The marker file, which shows that a location really is an archive and not an empty mount point.
 
 use super::file::{compress, plain_content, wrap};
 use super::{Archive, Error};
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "ringleader-archive";
 
-/// The content of the marker. An empty or damaged one says no more than that the archive is there.
+/// The content of the marker. An empty or damaged marker only shows that the archive exists.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Marker {
-    /// The cluster that has prepared the archive last, if that is known.
+    /// The archive is in use. Holds the cluster that last prepared it, if that is known.
     Used(Option<String>),
-    /// The archive can still be read, and takes no more files.
+    /// The archive has moved. It can still be read, but accepts no more files.
     Moved { moved_to: String, cluster: Option<String> },
 }
 
@@ -28,7 +28,7 @@ impl Archive {
                 "there is no archive at {}: {marker} is missing",
                 self.location
             ))),
-            // A rule that sends old objects to cold storage takes the marker too.
+            // A lifecycle rule that moves old objects to cold storage moves the marker too.
             Err(error) if error.is_cold() => Ok(Marker::Used(None)),
             Err(error) => Err(error),
         }

@@ -1,5 +1,5 @@
-//! Describes the archive's sources to [`ringleader_core::backup::restore`], which chooses among them, and puts its
-//! decisions into words.
+//! Describes the archive's sources to [`ringleader_core::backup::restore`], which chooses among
+//! them, and turns its decisions into messages for the user.
 
 use super::inventory::{Kind, Source};
 use super::time_text;

@@ -1,13 +1,14 @@
-//! Brings back the groups that have lost their majority for good. The rules are in [`ringleader_core::recovery`].
+//! Disaster recovery: brings back the groups that have permanently lost their majority. The rules
+//! are in [`ringleader_core::recovery`].
 //!
 //! | module | runs on | job |
 //! |---|---|---|
 //! | `survey` | the node that the operator asks | asks every other node what it holds |
-//! | `plan` | the same | says what a recovery would do, and what it may lose |
-//! | `coordinator` | the same | takes the steps, and surveys again after each |
+//! | `plan` | the same | describes what a recovery would do, and what it may lose |
+//! | `coordinator` | the same | executes the steps, and surveys again after each |
 //! | `holdings` | the same | describes the surveyed groups to the core's planner |
-//! | `participant` | every node and router | keeps the fence, and answers the coordinator |
-//! | `fenced` | a lost node that returns | stops it |
+//! | `participant` | every node and router | fences the lost nodes, and answers the coordinator |
+//! | `fenced` | a lost node that returns | stops that node |
 
 mod coordinator;
 mod fenced;
@@ -37,7 +38,8 @@ pub async fn plan(registry: &Registry, order: &Order) -> Result<Plan, String> {
     let mut plan = Plan::of(&survey);
     if !plan.is_needed() && !survey.is_changing {
         let recorded = registry.partitions(ASK_TIMEOUT).await.unwrap_or_default();
-        // A surviving log replica holds no data, so its partition is lost too.
+        // A log replica holds no data, so a partition with only log replicas left counts as lost
+        // too.
         let is_lost =
             |group| survey.groups.get(group).is_none_or(|it| it.verdict() == Verdict::NoSurvivor);
         let unheld = recorded.iter().filter(|it| it.leader.is_none() && is_lost(&it.group));

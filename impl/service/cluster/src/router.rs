@@ -1,22 +1,22 @@
 //! The request router: it finds the group that owns a key, sends it a command or a read, and retries.
 //!
-//! The router keeps nothing that it could not learn again. It sends a request to the table's home group
-//! until a redirect teaches it better, so it needs neither a local replica nor the control plane. Its decisions are
-//! those of [`ringleader_core::routing`].
+//! All of the router's state is a cache that it can rebuild. It sends a request to the table's home
+//! group until a redirect points it to a partition, so it needs neither a local replica nor the
+//! control plane. The routing rules are in [`ringleader_core::routing`].
 //!
 //! | module | holds |
 //! |---|---|
 //! | `home` | the home group of a table |
 //! | `map` | the cached owners of each partitioned table |
 //! | `directory` | filling that cache from the control plane |
-//! | `target` | which token a request is for |
-//! | `link` | the way to one group, and its client sessions |
-//! | `encoding`, `size` | commands and reads as bytes, and their lengths |
+//! | `target` | the token by which a request is routed |
+//! | `link` | the connection to one group, and its client sessions |
+//! | `encoding`, `size` | the encoding of commands and reads, and estimates of their size |
 //! | `retry` | waiting between attempts |
-//! | `write`, `read` | sending, and learning from the answer |
-//! | `monotonic` | eventual reads that do not go back in time |
+//! | `write`, `read` | sending requests, and updating the cache from the answers |
+//! | `monotonic` | eventually consistent reads that do not go back in time |
 //! | `tracking` | reads under a session token |
-//! | `schema` | a table's schema, when the cached one must not decide |
+//! | `schema` | fetching a table's schema when the cached one may be too stale |
 //! | `walk` | visiting every partition of a table |
 //! | `routed` | the interface for transactions and index feeds |
 
@@ -58,21 +58,22 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Routes the requests of one process. Clones are the same router. One may carry the tracker of a request.
+/// Routes the requests of one process. Clones share their state. A clone may also carry the session
+/// tracker of one request.
 #[derive(Clone)]
 pub struct Router(Rc<State>, Option<Rc<Tracker>>);
 
 struct State {
     node: Node<NodeState>,
-    /// How long global indexes lag on purpose.
+    /// The artificial lag of global indexes, from the setting `index_lag_ms`.
     index_lag: Duration,
     era: Cell<Era>,
     homes: Vec<Rc<Link>>,
     maps: RefCell<map::Maps>,
     directory: RefCell<Option<Box<dyn directory::Directory>>>,
-    /// The tables whose look-up is running or has just ended.
+    /// The tables for which a lookup in the control plane is running or has just ended.
     looking_up: RefCell<BTreeSet<TableId>>,
-    /// The last sequence number of any session.
+    /// The highest sequence number that any of this router's sessions has used.
     sequence: Cell<u64>,
     counters: Counters,
 }
@@ -117,7 +118,8 @@ impl Router {
         Encoder::new(self.0.node.cluster(), self.0.era.get(), self.0.index_lag)
     }
 
-    /// Has the tables that this process creates from now on belong to an era, or to a later one.
+    /// Raises the era that is recorded in the tables that this process creates. The era never
+    /// decreases.
     pub(crate) fn enter_era(&self, era: Era) {
         self.0.era.update(|it| it.max(era));
     }

@@ -1,6 +1,7 @@
-//! One API request: from its typed form to commands and reads, and from their results to an answer.
+//! Executes one API request: turns its typed form into commands and reads, and their results into
+//! an answer.
 //!
-//! A request that reaches this layer has been admitted.
+//! A request that reaches this layer has already passed admission control.
 
 mod backlog;
 mod batch;
@@ -55,7 +56,7 @@ pub struct Service {
 /// What the store holds for a key, if anything, not yet decoded.
 pub struct Stored(pub Option<Vec<u8>>);
 
-/// What several writes cost and which item collections they wrote to.
+/// The capacity that several writes have consumed, and the item collections that they wrote to.
 type AllWritten = (Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>);
 
 impl Service {
@@ -96,7 +97,8 @@ impl Service {
             }
             Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
-                // A node of an earlier release may still hand out such a key.
+                // Refuse a start key at the end of the queried range only from level 7 on, because
+                // a node of an earlier release may still return such a key.
                 let is_past_end =
                     query.start.as_ref().is_some_and(|it| query.ends_at(it)) && self.has_level_7();
                 let (page, consumed) = Box::pin(self.query(router, query)).await?;
@@ -141,7 +143,8 @@ impl Service {
             }
             Request::DescribeLimits => Answer::DescribeLimits,
             Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
-            // These come as calls of their own, or the front end answers them.
+            // These operations never get here. They arrive as separate calls, or the front end
+            // answers them.
             Request::CreateTable(_)
             | Request::UpdateTable(_)
             | Request::DescribeTable(_)
@@ -184,7 +187,7 @@ pub fn written(answer: request::Answer) -> Result<Written, ApiError> {
     Ok(Written { attributes, consumed, collection })
 }
 
-/// The answer to a batch or a transaction.
+/// Extracts the result from a group's answer to a batch or a transaction.
 fn all_written(answer: request::Answer) -> Result<AllWritten, ApiError> {
     let request::Answer::AllWritten { consumed, collections } = answer else {
         return Err(ApiError::outcome_unknown());

@@ -1,8 +1,12 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 //!
-//! An HTTP request is read, authenticated and parsed by a [`front`], on one of the front-end [`threads`]. The [`relay`]
-//! takes the call to the protocol thread ([`calls`]), where it takes the same [`route`] as a [`native`] request: [`guard`]
-//! authorizes it, and [`dispatch`] has it executed. Its [`output`] goes back the same way, and becomes JSON there.
+//! An HTTP request passes through these stages:
+//!
+//! 1. A [`front`] reads, authenticates and parses it, on one of the front-end [`threads`].
+//! 2. The [`relay`] takes the call to the protocol thread ([`calls`]).
+//! 3. There the call takes the same [`route`] as a [`native`] request: [`guard`] authorizes it, and
+//!    [`dispatch`] passes it to the layer that executes it.
+//! 4. The [`output`] returns through the relay, and is encoded as JSON on the front-end thread.
 
 mod access;
 mod admin;
@@ -62,7 +66,8 @@ use threads::Threads;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-/// Wait after a connection could not be accepted, most likely for want of descriptors.
+/// The pause after a failure to accept a connection. The most likely cause is a lack of file
+/// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The layers that answer clients.
@@ -84,7 +89,7 @@ pub struct Settings {
     audit: Rc<AuditLog>,
     access_grace: Duration,
     serves_clients: bool,
-    /// Connections that may be open at once.
+    /// The maximum number of open connections.
     connections: usize,
     threads: usize,
     cache: Option<cache::Settings>,
@@ -199,7 +204,7 @@ async fn accept(
     }
 }
 
-/// Waits until another connection may be open, and closes an idle one for that.
+/// Waits for a free connection slot. If none is free, closes an idle connection to make room.
 async fn free_slot(slots: &Arc<Semaphore>, open: &Connections) -> OwnedSemaphorePermit {
     loop {
         if slots.available_permits() == 0 {

@@ -75,7 +75,8 @@ pub fn start(
     spawn_until_stopped(&node, node.start_witness(runs, log_end));
     node.watch_disks(space.reserves);
     spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
-    // The driver has not run yet, so the peer services that start below miss no call.
+    // The driver has not run yet, so no call can arrive before the peer services below are
+    // registered.
     let (service, admission) = start_service(config, node, faults);
     spawn(identity::settle(service.registry.clone(), homes(config, &service.node)));
     let agreed = Agreed::read(&config.data_dir).map_err(Failure::Storage)?;
@@ -161,7 +162,7 @@ fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
     (0..config.groups).map(|group| node.group(GroupId(group.into()), &[])).collect()
 }
 
-/// Opens the state machine of any group.
+/// Returns the function that opens the state machine of a group.
 fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     let schedule = schedule.clone();
     Box::new(move |group, view| {

@@ -1,8 +1,10 @@
-//! The time of day, checked against the other nodes and against the monotonic clock.
+//! The wall-clock time, checked against the other nodes and against the monotonic clock.
 //!
-//! Commands carry the time of the node that proposes them. It dates change records and request tokens, and decides
-//! what has expired. A wrong clock must not do that. So each node compares its clock with those of a few peers, and
-//! passes their answers to a [`Timekeeper`], which decides on the time. This module holds that state for the process.
+//! Each command carries the time of the node that proposes it. That time becomes the timestamp of
+//! change records and request tokens, and decides what has expired, so it must not come from a
+//! wrong clock. Each node therefore compares its clock with those of a few peers, and passes their
+//! answers to a [`Timekeeper`], which decides which time to use. This module holds the process's
+//! timekeeper.
 
 mod accept;
 mod compare;
@@ -22,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
-/// Milliseconds to add to [`since_boot_ms`], once they are known.
+/// An optional offset in milliseconds. Adding it to [`since_boot_ms`] gives a Unix time.
 #[derive(Debug)]
 struct Offset(AtomicI64);
 
@@ -47,15 +49,16 @@ impl Offset {
 /// The part of the [`Timekeeper`] that other threads read.
 #[derive(Debug, Default)]
 struct Offsets {
-    /// The time that the cluster goes by.
+    /// The time that the cluster uses.
     used: Offset,
-    /// The time that most of its machines show.
+    /// The time that the clocks of most of the cluster's machines show.
     shown: Offset,
     /// See [`is_checked`].
     is_unchecked: AtomicBool,
 }
 
-/// The results of the comparisons. A clone lets another thread read the node's time.
+/// A shared handle to the results of the clock comparisons. Another thread can read the node's time
+/// through a clone.
 #[derive(Clone, Debug, Default)]
 pub struct Reference(Arc<Offsets>);
 
@@ -70,19 +73,22 @@ impl Reference {
     }
 }
 
-/// What a node has found out about the time.
+/// The node's clock state, which the comparisons with its peers update.
 #[derive(Default)]
 struct Findings {
     reference: RefCell<Reference>,
     keeper: Cell<Timekeeper>,
-    /// While the running nodes are split between two times: how their machines' clocks differ.
+    /// A description of how the machines' clocks differ, while the running nodes are split between
+    /// two times.
     disagreement: RefCell<Option<String>>,
-    /// The peers that lacked the service when they were last asked.
+    /// The peers that did not offer the clock service when they were last asked, because they run
+    /// an earlier release.
     earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
 
 thread_local! {
-    /// Only those of the protocol thread are kept up to date. Front-end threads share its reference.
+    /// The clock state of this thread. Only the protocol thread keeps its state up to date.
+    /// Front-end threads share that thread's `Reference`.
     static FINDINGS: Findings = Findings::default();
 }
 
@@ -106,7 +112,7 @@ fn moment() -> Moment {
     }
 }
 
-/// Changes the timekeeper, and shows the result to the other threads.
+/// Applies `change` to the timekeeper, and publishes the result to the other threads.
 fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
     let mut keeper = keeper();
     change(&mut keeper, moment());
@@ -197,7 +203,7 @@ pub fn deviation() -> Option<String> {
     Some(offset_ms()).filter(|it| it.unsigned_abs() > SKEW_MAX_MS).map(ahead)
 }
 
-/// Words for a difference between two clocks.
+/// Formats a difference between two clocks, for example as "3 s ahead".
 fn ahead(ms: i64) -> String {
     let seconds = ms.unsigned_abs().saturating_add(500) / 1_000;
     format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
@@ -222,7 +228,8 @@ pub fn write_metrics(page: &mut crate::metrics::Page) {
     page.gauge("ringleader_clock_offset_milliseconds", help).value(offset_ms());
 }
 
-/// The machine's clock with any injected fault, in microseconds since 1970. It is not checked against the peers.
+/// Returns the machine's clock, including any injected fault, in microseconds since 1970. This time
+/// is not checked against the peers.
 fn own_us() -> u64 {
     system::unix_us().saturating_add_signed(wall_offset_ms().saturating_mul(1_000))
 }

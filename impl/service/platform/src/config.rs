@@ -38,21 +38,28 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Checkpoints that come more often cost more than what they save.
+/// The lower limit for `checkpoint_bytes`. More frequent checkpoints would cost more than they
+/// save.
 const CHECKPOINT_BYTES_MIN: usize = 64 << 10;
 
-/// Changes of one group, with their overhead, take up to eight times as many bytes of memory.
+/// The upper limit for `checkpoint_bytes`. With their overhead, one group's changes take up to
+/// eight times that many bytes of memory.
 const CHECKPOINT_BYTES_MAX: usize = 1 << 30;
 
-/// The scrub shares its thread with compaction, which must not wait for long.
+/// The upper limit for `scrub_rate`. The scrub shares its thread with compaction, and must not hold
+/// up compaction for long.
 const SCRUB_RATE_MAX: u64 = 1 << 30;
 
-/// How far the rates of clocks may be off. Crystals are off by 200 parts in a million; a daemon that
-/// corrects the time may bend a clock by a twelfth at most (the default of chrony), by 1/2,000 usually.
+/// The assumed bound on the error in a clock's rate. A crystal is off by about 200 parts per
+/// million. A time daemon usually slews a clock by 1/2,000, and by at most 1/12 (chrony's default
+/// limit).
 const CLOCK_DRIFT_MAX: Drift = Drift { parts: 1, of: 10 };
 
-/// No node has a longer lease, and every node waits this one out: so reads stay right while nodes differ in
-/// their settings. To lengthen it takes two releases, of which the first only waits longer.
+/// The longest lease that any node may hold. Every node waits for this lease to expire, whatever
+/// its own settings, so reads stay correct while nodes are configured differently.
+///
+/// Lengthening the lease takes two releases: the first must only wait longer, and the second may
+/// use the longer lease.
 const LEASE_MAX: Lease = Lease { span: Tick(200_000), drift: CLOCK_DRIFT_MAX };
 
 /// The data structure that holds the tables on disk.
@@ -65,7 +72,7 @@ pub enum Engine {
     Btree,
 }
 
-/// AWS changes the text of its error messages now and then.
+/// The version of AWS's error messages to imitate. AWS changes their text from time to time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub enum ErrorWording {
     /// The newest wording.
@@ -100,12 +107,13 @@ impl Config {
             let source = path.map_or("without a file".into(), Path::to_string_lossy);
             Failure::Configuration(format!("configuration {source}: {error}"))
         };
-        // Read here, because figment takes a file that is missing for an empty one.
+        // Read the file here, because figment would treat a missing file as an empty one.
         let text =
             path.map(|it| files().read_text(it)).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
         let bootstrap = flags.bootstrap;
-        // A flag that was not given is no line of it; a path that is no UTF-8 cannot be one.
+        // Convert the flags to TOML. Flags that were not given are left out, and a path that is not
+        // UTF-8 is an error.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
         let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
         let config = Self::extract(settings.clone(), bootstrap)
@@ -139,7 +147,7 @@ impl Config {
         Ok(Some(Verifier::new(credentials, self.region.clone()).with_issuer(self.issuer()?)))
     }
 
-    /// The secret that the nodes share, without the white space around it.
+    /// Reads the secret that the nodes share, and trims the whitespace around it.
     pub(crate) fn peer_secret(&self) -> Result<Option<Vec<u8>>, Failure> {
         let Some(path) = &self.peer_secret_file else { return Ok(None) };
         let unusable = |error: String| {
@@ -192,7 +200,8 @@ impl Config {
             if host.is_empty() || port.parse::<u16>().is_err() {
                 return Err(format!("replicas: the address {address:?} of {id} is not HOST:PORT"));
             }
-            // With seeds, this node may have moved to the listed address of another.
+            // A duplicate is allowed with seeds, because this node may have moved to the address
+            // that is listed for another.
             if let Some(other) = addresses.insert(address, id).filter(|_| self.join.is_empty()) {
                 return Err(format!("replicas: {other} and {id} have the same address {address}"));
             }
@@ -297,7 +306,7 @@ impl Config {
         Tuning {
             checkpoint_bytes,
             held_back_bytes: limit(Limit::HeldBack, usual.held_back_bytes),
-            // Several in the records that come between two checkpoints.
+            // Write several base records between two checkpoints.
             base_interval_bytes: usual.base_interval_bytes.min(checkpoint_bytes / 8),
             ..usual
         }
@@ -318,16 +327,21 @@ impl Config {
         }
     }
 
-    /// A leader that fell silent is replaced after an election timeout. Until then everything about
-    /// it has run out: what followers heard from it, after half of that, and its lease. (With less
-    /// than 245 ms the promise is what takes longest.)
+    /// Derives the pre-vote window, the check-quorum timeout and the lease from the election
+    /// timeout.
+    ///
+    /// A silent leader should be replaceable after one election timeout, so everything that
+    /// protects it expires before then: the followers' pre-vote window after half the timeout, and
+    /// the leader's lease. The exception is an election timeout below 245 ms. The followers' fixed
+    /// promise to wait for `LEASE_MAX` then lasts longest.
     fn timing(&self) -> Timing {
         let election = self.election_timeout_ms * 1000;
         let evidence = (election / 2).max(self.heartbeat_interval_ms * 2000);
         let span = Tick(election * 2 / 3).min(LEASE_MAX.span);
         Timing {
             evidence: Some(Tick(evidence)),
-            // An election has ended by then: a leader that is alone knows nothing better.
+            // After two election timeouts the other replicas have finished an election, so an
+            // isolated leader should step down.
             quorum_timeout: Some(Tick(election * 2)),
             lease: self.lease.then_some(Lease { span, ..LEASE_MAX }),
             promise: Some(LEASE_MAX.wait()),
@@ -348,7 +362,8 @@ pub fn is_origin(text: &str) -> bool {
     text == "*" || !scheme.is_empty() && !host.is_empty() && is_plain
 }
 
-/// Replica ids are members of a small set in the core.
+/// The exclusive upper bound for replica ids. The core stores them in a `ReplicaSet`, which has a
+/// fixed capacity.
 const ID_END: u8 = ReplicaSet::IDS;
 
 /// All of figment's complaints in one line.

@@ -1,4 +1,4 @@
-//! Every bound of the server, with its reason.
+//! The server's limits and timeouts, each with the reason for its value.
 
 use ringleader_wire::limits::ANSWER_LENGTH_MAX;
 use std::time::Duration;
@@ -99,21 +99,24 @@ pub const SNAPSHOT_PART_BYTES: usize = 256 << 10;
 /// Replicas of one group.
 pub const REPLICAS_MAX: usize = 7;
 
-// A part of a batch that ends with the largest item, packed, is a command and an answer.
+// A part of a batch must fit into one command or response, even if it ends with a packed item of
+// the maximum size.
 const _: () = assert!(BATCH_PART_BYTES_MAX + (1 << 20) <= ANSWER_LENGTH_MAX);
-// The longest body can be read at all.
+// The pool must be large enough for a body of the maximum length.
 const _: () = assert!(BODY_LENGTH_MAX / BODY_UNIT_LENGTH <= BODY_UNITS_MAX);
 
-/// Groups that a node takes part in. Each has a tree, with a cache of its own.
+/// The maximum number of home groups. Each has a tree with its own cache.
 pub(crate) const GROUPS_MAX: u32 = 64;
 
 /// Work on at most so many bytes is done on the protocol thread. Parsing them takes 2 ms at worst.
 pub const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// Threads that work on longer bodies, for the protocol thread and again for each front-end thread.
+/// The number of worker threads for longer inputs. The protocol thread and each front-end thread
+/// have this many each.
 pub(crate) const WORKERS_MAX: usize = 2;
 
-/// A front-end thread leaves longer bodies to the protocol thread's workers.
+/// The largest input that a front-end thread gives to its own workers. Longer inputs go to the
+/// protocol thread's workers.
 pub(crate) const OWN_WORK_BYTES_MAX: usize = 256 << 10;
 
 /// How often a node looks whether the cluster id and the feature level can be settled.
@@ -122,25 +125,27 @@ pub const IDENTITY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Wait after `node.toml` could not be written.
 pub const IDENTITY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Descriptors that clients cannot take: 64 connections on the peer port and a probe for each, links,
-/// repairs, listeners, the log's files and the runtime's own.
+/// The number of file descriptors that are not available for clients. They cover 64 connections on
+/// the peer port with a probe for each, the links to peers, repairs, listeners, the log's files and
+/// the runtime itself.
 pub(crate) const DESCRIPTORS_RESERVED: u64 = 192;
 
-/// Further ones for each home group: a log reader, and a connection for a repair.
+/// The additional descriptors for each home group: one for a log reader and one for a repair
+/// connection.
 pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 2;
 
-/// Those of a front-end thread's runtime.
+/// The descriptors that the runtime of one front-end thread needs.
 pub(crate) const DESCRIPTORS_PER_THREAD: usize = 4;
 
 /// Connections from a node to each other region.
 pub const REGION_CONNECTIONS_MAX: usize = 24;
 
-/// The store gets one descriptor in this many, and at most the second number.
+/// The store gets one in this many of the process's descriptors, but at most `STORE_FILES_MAX`.
 pub(crate) const DESCRIPTORS_PER_STORE_FILE: u64 = 8;
 pub(crate) const STORE_FILES_MAX: u64 = 512;
 
 /// A node that cannot have so many client connections does not start.
 pub const CONNECTIONS_MIN: usize = 16;
 
-/// Shortest shared secret, in bytes.
+/// The minimum length of a shared secret, in bytes.
 pub(crate) const PEER_SECRET_LENGTH_MIN: usize = 16;

@@ -1,7 +1,7 @@
 //! The Prometheus metrics of a node: `GET /metrics`.
 //!
-//! Requests are counted by operation and by how they ended; where the replica stands is looked up when
-//! a client asks.
+//! Requests are counted by operation and outcome as they finish. The state of the replicas is read
+//! only when a client scrapes the metrics.
 
 mod by_table;
 mod page;
@@ -27,7 +27,8 @@ const REQUESTS: &str = "ringleader_requests_total";
 const HALTED: &str = "ringleader_is_halted";
 const SECONDS: &str = "ringleader_request_seconds";
 
-/// Upper ends of the buckets of latencies: from what a read in memory takes to the timeout of a request.
+/// The upper bounds of the latency buckets, in seconds. They range from a read served from memory
+/// to the timeout of a request.
 const BUCKETS: [f64; 16] = [
     0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5,
     5.0, 10.0,
@@ -36,10 +37,10 @@ const BUCKETS: [f64; 16] = [
 /// How often what was recorded is summed up: no client may ever ask for it.
 pub const SUM_UP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Reads a number of the replica as it is now.
+/// A function that reads the value of a gauge from a replica's status.
 type Read = fn(&Status) -> u64;
 
-/// Names, what they mean, and where they are read.
+/// The gauges of a replica: the name, the help text and the function that reads the value.
 const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_term", "The replica's term.", |it| it.term.0),
     ("ringleader_is_leader", "1 if the replica leads.", |it| u64::from(it.role == Role::Leader)),
@@ -110,13 +111,14 @@ impl Requests {
     }
 }
 
-/// What is counted of one operation.
+/// The metrics of one operation.
 #[derive(Clone)]
 struct Operation {
     done: Counter,
-    /// By us, for a reason that the client can know.
+    /// Requests that were refused with a client error (4xx).
     refused: Counter,
-    /// Unknown, or without a leader.
+    /// Requests that ended with a server error (5xx), such as an unknown outcome or a missing
+    /// leader.
     failed: Counter,
     seconds: Histogram,
 }
@@ -133,7 +135,7 @@ impl Metrics {
             recorder.describe_gauge(name.into(), None, what.into());
         }
         let gauge = |name, group: usize| {
-            // One group needs no name.
+            // Omit the `group` label if there is only one group.
             let label = (groups > 1).then(|| Label::new("group", group.to_string()));
             recorder.register_gauge(&Key::from_parts(name, Vec::from_iter(label)), &ABOUT)
         };
@@ -164,7 +166,7 @@ impl Metrics {
         for (gauges, status) in self.readings.iter().zip(statuses) {
             for (gauge, (name, _, read)) in gauges.iter().zip(READINGS) {
                 let value = if name == HALTED && has_halted_partition { 1 } else { read(status) };
-                // Exact up to 2^53, which no log reaches.
+                // The conversion is exact up to 2^53, which no log reaches.
                 #[expect(
                     clippy::cast_precision_loss,
                     reason = "Prometheus knows no other numbers"

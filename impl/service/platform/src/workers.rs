@@ -1,5 +1,5 @@
-//! Threads for work that would hold the protocol thread for too long: hashing, inflating, parsing,
-//! encoding and compressing long bodies.
+//! Worker threads for jobs that would block the protocol thread for too long: hashing,
+//! decompressing, parsing, encoding and compressing long bodies.
 
 use crate::limits::{INLINE_BYTES_MAX, OWN_WORK_BYTES_MAX, WORKERS_MAX};
 use crate::system::{Limit, Work, blocking, limit, with_variable};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-/// The workers of one thread.
+/// The pool of workers that belongs to one thread.
 #[derive(Clone)]
 pub struct Workers {
     /// Bounds their number, and with it the memory that their work takes.
@@ -62,7 +62,7 @@ pub async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
     if is_inline(bytes) {
         return work();
     }
-    // On the heap, so that the future of a short request stays small.
+    // Box this path, so that the future of a short request stays small.
     Box::pin(async move {
         let Workers { turns, runtime } = Workers::for_work(bytes);
         let permit = turns.acquire_owned().await.expect("the semaphore is never closed");

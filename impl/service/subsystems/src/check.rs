@@ -1,11 +1,12 @@
-//! Compares the replicas of each group, each index with its table, and each global table with its other regions.
-//! The leader of the control group does all of it, one page at a time.
+//! Consistency checks. A check compares the replicas of each group, each index with its table, and
+//! each global table with its replicas in other regions. The leader of the control group runs all
+//! checks, one page at a time.
 //!
 //! | module | job |
 //! |---|---|
-//! | `schedule` | decides when a check runs, and stores what it has found |
-//! | `pass` | takes the steps of one check, and describes their results |
-//! | `replicas`, `indexes` | compare those; [`crate::global`] compares regions |
+//! | `schedule` | decides when a check runs, and stores its findings |
+//! | `pass` | runs the steps of one check, and describes their results |
+//! | `replicas`, `indexes` | compare replicas and indexes; [`crate::global`] compares regions |
 //! | `deletions` | handles a deletion that a rollback has partly undone |
 //! | `messages` | the requests between nodes, and their answers |
 
@@ -35,9 +36,10 @@ struct Checker {
     service: Rc<Service>,
     global: Rc<Global>,
     backups: Rc<Backups>,
-    /// The last check that an operator has asked this node for.
+    /// The last check that an operator has requested from this node.
     requested: RefCell<Option<Rc<Pass>>>,
-    /// The global tables that must be compared again, because another region was still mending itself.
+    /// The global tables that must be compared again, because another region was still repairing
+    /// its own data.
     deferred: RefCell<BTreeSet<TableName>>,
 }
 

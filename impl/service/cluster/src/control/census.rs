@@ -1,4 +1,5 @@
-//! Sums up the health of all groups, in an answer whose size does not depend on their number.
+//! Summarizes the health of all groups in a census, whose size does not depend on the number of
+//! groups.
 
 use ringleader_core::control::{GroupHealth, Health, NodeRecord, NodeState, Planner};
 use ringleader_core::host::{GroupId, NodeId};
@@ -6,10 +7,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// How many groups of a set are named.
+/// The maximum number of groups that are listed by name in a set.
 const NAMED_MAX: usize = 5;
 
-/// What a node has just found by probing all nodes. It overrides the reports, which may be seconds old.
+/// The results that a node has just obtained by probing all nodes. They override the nodes'
+/// reports, which may be seconds old.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Evidence {
     pub prober: NodeId,
@@ -22,7 +24,7 @@ pub struct Evidence {
     pub full: BTreeSet<NodeId>,
 }
 
-/// The size of a set of groups, and the names of its first ones.
+/// A summary of a set of groups: their number, and the names of the first few.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Groups {
     pub count: usize,
@@ -78,7 +80,7 @@ pub struct NodeCensus {
     pub obstacles: BTreeMap<Obstacle, Groups>,
 }
 
-/// What the groups can still take.
+/// A summary of how much more failure the groups can tolerate.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Outlook {
     /// How many further nodes every group can lose, and still take writes.
@@ -89,7 +91,8 @@ pub struct Outlook {
     pub lacks_nodes: Option<(usize, usize)>,
 }
 
-/// The order of the fields, here and in the types above, is the wire form.
+/// The health of all groups and nodes. The order of the fields, here and in the types above, is
+/// part of the wire format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Census {
     pub groups: usize,
@@ -106,10 +109,12 @@ pub struct Census {
 }
 
 impl Census {
-    /// Counts the planner's groups, on a node with so many seeds.
+    /// Takes a census of the planner's groups. `seeds` is the number of seeds in this node's
+    /// configuration.
     pub(super) fn of_planner(planner: &Planner, seeds: usize, evidence: &Evidence) -> Self {
         let (state, mut census) = (planner.state(), Self::default());
-        // A node that is alone cannot keep more than one copy, and is healthy so. But a founder's other seeds are about to join.
+        // A single node cannot keep more than one copy, and counts as healthy with one. The
+        // exception is a founder that has other seeds, because those are about to join.
         let present = state.nodes.values().filter(|it| it.state != NodeState::Removed).count();
         let awaits_seeds = seeds > 1 && state.nodes.len() <= 1;
         let most = match planner.copies().count() {
@@ -178,7 +183,7 @@ impl Census {
         }
     }
 
-    /// Adds a group to the outlook. A member on a full disk helps no write.
+    /// Adds a group to the outlook. A member with a full disk does not count toward a write quorum.
     fn look_ahead(&mut self, mut group: GroupHealth, table: Option<&str>, full: &BTreeSet<NodeId>) {
         let first = || Outlook { survives: usize::MAX, ..Outlook::default() };
         let outlook = self.outlook.get_or_insert_with(first);
@@ -194,7 +199,8 @@ impl Census {
     }
 }
 
-/// Whether a group takes writes now, and would refuse them without a node, because the disks of other members are full.
+/// Returns whether a group accepts writes now but would refuse them without `node`, because the
+/// disks of other members are full.
 fn needs_room_of(group: &GroupHealth, node: NodeId, full: &BTreeSet<NodeId>) -> bool {
     let takes_writes_without = |stopped: Option<NodeId>| {
         let mut group = group.clone();

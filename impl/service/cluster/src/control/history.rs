@@ -1,4 +1,5 @@
-//! The cluster's [`History`], and the outcome of its checks. Both are values of the control plane, in JSON.
+//! The cluster's [`History`], and the results of its consistency checks. The control plane stores
+//! both as JSON values.
 
 use super::messages::{Request, Response};
 use super::{ASK_TIMEOUT, Registry};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const HISTORY: &str = "cluster/history";
 pub const CHECKED: &str = "cluster/checked";
 
-/// The value [`HISTORY`].
+/// The contents of the control plane's value [`HISTORY`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Recorded {
     pub history: History,
@@ -18,12 +19,13 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// A cluster of an earlier release has no such value.
+    /// Decodes the value. Returns the default if the value is missing, as it is in a cluster of an
+    /// earlier release.
     pub(super) fn of(bytes: Option<&[u8]>) -> Self {
         bytes.and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default()
     }
 
-    /// Adds the run of a new control leader, and returns the value.
+    /// Adds the run of a new control leader to the history, and returns the encoded value.
     pub(super) fn begin_run(&mut self, id: u64, revision: u64, is_cold_start: bool) -> Vec<u8> {
         self.history.begin_run(id, revision, is_cold_start);
         if self.history.branch == id {
@@ -33,7 +35,7 @@ impl Recorded {
     }
 }
 
-/// What a check has compared.
+/// The kind of data that a check has compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Compared {
@@ -42,7 +44,7 @@ pub enum Compared {
     Region,
 }
 
-/// Differences that a check has found. Any client may read this, so it names no item.
+/// A difference that a check has found. It names no item, because any client may read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub kind: Compared,
@@ -52,7 +54,7 @@ pub struct Finding {
     pub is_mended: bool,
 }
 
-/// The value [`CHECKED`].
+/// The contents of the control plane's value [`CHECKED`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Checked {

@@ -1,4 +1,5 @@
-//! A node's cache of the control plane's nodes, home groups and values, and its way to the control leader.
+//! The registry: a node's cache of the control plane's nodes, home groups and values, and its
+//! client for requests to the control leader.
 //!
 //! The cache is kept in the store, so a node that restarts while the control group is down still has it.
 
@@ -17,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The store's record of the cache.
+/// The key of the record in which the store keeps the cache.
 const RECORD: &[u8] = b"coverview";
 
 /// How long a request looks for a leader: several elections.
@@ -25,7 +26,7 @@ pub const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SEARCH_DELAY: Duration = Duration::from_millis(50);
 
-/// The most nodes that one search for the leader asks.
+/// The maximum number of nodes that one search for the leader asks.
 const SEARCH_NODES_MAX: usize = 8;
 
 /// Why a value was not written.
@@ -35,12 +36,12 @@ pub enum PutError {
     Conflict,
     #[error("the value is too long")]
     TooLarge,
-    /// The value may have been written all the same.
+    /// The control plane did not answer. The value may have been written anyway.
     #[error("the control plane does not answer")]
     Unavailable,
 }
 
-/// Clones share the cache.
+/// A handle to the cache of the control plane's state. Clones share the cache.
 #[derive(Clone)]
 pub struct Registry(Rc<Shared>);
 
@@ -49,15 +50,16 @@ struct Shared {
     presumed: Vec<NodeRecord>,
     overview: RefCell<Overview>,
     revision: watch::Sender<u64>,
-    /// The decoded history in `overview`.
+    /// The history stored in `overview`, in decoded form.
     recorded: RefCell<Recorded>,
     /// Whether any control leader has answered this process.
     has_heard: Cell<bool>,
     /// When a control leader last brought the cache up to date.
     updated: Cell<Option<Instant>>,
-    /// The node that answered last.
+    /// The node that most recently answered as the control leader.
     leader: Cell<Option<NodeId>>,
-    /// Counts searches, so that each begins with another node.
+    /// The number of searches for the leader so far. It makes each search begin with a different
+    /// node.
     searches: Cell<usize>,
 }
 
@@ -98,7 +100,8 @@ impl Registry {
         nodes.into_values().collect()
     }
 
-    /// How many reachable nodes take new storage replicas, as far as the control plane has said.
+    /// Returns the number of reachable nodes that accept new storage replicas, according to the
+    /// cache.
     pub(super) fn storage_nodes(&self) -> usize {
         let overview = self.0.overview.borrow();
         let active = overview.nodes.values().filter(|it| it.state == NodeState::Active);
@@ -135,7 +138,7 @@ impl Registry {
         self.0.recorded.borrow()
     }
 
-    /// Whether any control leader has answered this process.
+    /// Returns whether any control leader has answered this process.
     pub(super) fn has_heard(&self) -> bool {
         self.0.has_heard.get()
     }
@@ -150,7 +153,7 @@ impl Registry {
         self.0.leader.get()
     }
 
-    /// The whole cache.
+    /// Returns a copy of the whole cache.
     pub(crate) fn cached(&self) -> Overview {
         self.0.overview.borrow().clone()
     }
@@ -202,7 +205,8 @@ impl Registry {
         }
     }
 
-    /// Takes in what the leader has sent.
+    /// Merges the changes that the leader has sent into the cache, and writes the cache to the
+    /// store.
     pub(super) fn learn(&self, changes: Option<Overview>) {
         self.0.updated.set(Some(Instant::now()));
         let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
@@ -232,7 +236,7 @@ impl Registry {
         store.set_record(RECORD, Some(&encode(&*self.0.overview.borrow())));
     }
 
-    /// Stops dialling the nodes that were drained and have been switched off since.
+    /// Stops dialing the nodes that were drained and have since been switched off.
     pub(super) fn forget_removed(&self) {
         let node = &self.0.node;
         for other in self.0.overview.borrow().nodes.values() {
@@ -242,7 +246,7 @@ impl Registry {
         }
     }
 
-    /// Dials every node at the address that the cache has.
+    /// Sets every node's address to the one in the cache.
     pub(super) fn restore_addresses(&self) {
         self.connect(&self.0.overview.borrow());
     }
@@ -250,7 +254,7 @@ impl Registry {
     fn connect(&self, overview: &Overview) {
         let node = &self.0.node;
         for other in overview.nodes.values().filter(|it| it.id != node.id()) {
-            // A removed node stays known while it is connected: it may be made active again.
+            // Keep a removed node as long as it is connected, because it may be made active again.
             if other.state == NodeState::Removed && !node.is_reachable(other.id) {
                 node.forget(other.id);
             } else if !other.info.peer_address.is_empty() {
@@ -313,7 +317,8 @@ impl Registry {
         Some(all)
     }
 
-    /// Encodes a request, with the mark of the cache if the answer goes into the cache.
+    /// Encodes a request. If the response will be merged into the cache, attaches the cache's
+    /// history mark, so that the leader can detect a rollback.
     fn marked(&self, request: &Request) -> Bytes {
         let is_cached = matches!(
             request,
@@ -330,7 +335,7 @@ impl Registry {
         )
     }
 
-    /// The nodes to ask for the leader, the likeliest last.
+    /// Returns the nodes to ask in a search for the leader, with the most likely one last.
     fn candidates(&self) -> Vec<NodeId> {
         let node = &self.0.node;
         let turn = self.0.searches.replace(self.0.searches.get().wrapping_add(1));

@@ -1,4 +1,5 @@
-//! What a recovery would do and may lose, for the operator. The fields are those of the JSON document.
+//! The plan that shows an operator what a recovery would do and what it may lose. The fields are
+//! serialized as the members of the JSON document.
 
 use super::holdings::Chosen;
 use super::messages::Replica;

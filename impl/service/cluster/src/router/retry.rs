@@ -1,4 +1,5 @@
-//! Waits between the attempts of a request, for as long as [`ringleader_core::routing`] says.
+//! Waits between the attempts of a request. The delays are computed by
+//! [`ringleader_core::routing`].
 
 use super::Router;
 use super::encoding;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-/// Measures the time since it was first read.
+/// A stopwatch that starts when it is first read.
 #[derive(Default)]
 pub(super) struct Stopwatch(Option<Instant>);
 
@@ -24,7 +25,7 @@ impl Stopwatch {
     }
 }
 
-/// Waits before an attempt. False if there is to be none.
+/// Waits for `delay` before an attempt. Returns `false` if there should be no further attempt.
 async fn pause(delay: Option<Duration>) -> bool {
     match delay {
         Some(Duration::ZERO) => yield_now().await,
@@ -34,7 +35,7 @@ async fn pause(delay: Option<Duration>) -> bool {
     delay == Some(Duration::ZERO) || !loses(Hint::Retry)
 }
 
-/// The failed attempts of one request.
+/// The retry state of one request.
 #[derive(Default)]
 pub struct Retries(Backoff, Stopwatch);
 
@@ -53,7 +54,8 @@ impl Retries {
     }
 }
 
-/// A refusal that will not pass by itself goes back to the client, which must slow down.
+/// Classifies the node's refusal for the retry rules. A refusal that retrying will not cure becomes
+/// `Overloaded` and is returned to the client, which must slow down.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other refusals pass")]
 pub(super) fn miss_of(because: RefusedBecause) -> Miss {
     match because {
@@ -75,7 +77,8 @@ impl Router {
     pub async fn await_clock(&self) -> Result<(), ApiError> {
         let mut retries = Retries::default();
         while !clock::is_checked() {
-            // Without a peer there is no leader either.
+            // Unless the clocks disagree, the cause is that no peer answers. Report a missing
+            // leader, which follows from that.
             if !Box::pin(retries.wait()).await {
                 let disputed =
                     clock::dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
@@ -85,7 +88,8 @@ impl Router {
         Ok(())
     }
 
-    /// Returns what follows a miss at a group, once its delay has passed. `cause` is the node's refusal, if any.
+    /// Decides what to do after a failed attempt at a group, waits for the delay, and returns that
+    /// decision. `cause` is the node's refusal, if there was one.
     pub(super) async fn after_miss(
         &self,
         link: &Link,

@@ -1,4 +1,5 @@
-//! Reads that must not be older than a session token, by the rules of [`ringleader_core::session_token`].
+//! Reads that must not return a state older than a session token. The rules are in
+//! [`ringleader_core::session_token`].
 
 use super::link::Link;
 use super::read::Unread;
@@ -16,7 +17,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long the answer to a write waits for the leaders' positions. Its tables become untracked after that.
+/// How long the response to a write waits for the leaders' positions. After that, its tables are
+/// marked as untracked in the session token.
 const LOCATE_MAX: Duration = Duration::from_millis(500);
 
 /// The token of one request, and what the request has seen.
@@ -70,7 +72,7 @@ impl Tracker {
     }
 }
 
-/// The tables whose items a read returns.
+/// Returns the tables whose items a read returns.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other reads return no items to a client")]
 pub(super) fn tables_of(read: &Read) -> Vec<TableName> {
     match read {
@@ -94,7 +96,8 @@ impl Router {
         Self(Rc::clone(&self.0), Some(Rc::clone(tracker)))
     }
 
-    /// Asks any replica if that may do, and otherwise the leader.
+    /// Reads from any replica if its position satisfies the session token, and otherwise from the
+    /// leader.
     pub(super) async fn ask_tracked(
         &self,
         tracker: &Tracker,
@@ -152,7 +155,8 @@ impl Router {
         let answer = paced_timeout(LOCATE_MAX, asking).await.ok().and_then(Result::ok);
         let mut positions = answer.into_iter().flat_map(|it| it.1);
         for (table, keys) in keys {
-            // The map may be stale by now.
+            // Use a position only if the group still owns all the keys, because the map may have
+            // become stale.
             let owns_all = |it: &Position| {
                 keys.iter()
                     .all(|&(id, token)| it.incarnation == incarnation(id) && it.owned.owns(token))

@@ -1,12 +1,14 @@
-//! How much of the disk a backlog may take while its receiver, a region or the archive, is away.
+//! Limits the disk space that a backlog of changes may take while its receiver, a region or the
+//! archive, is unreachable.
 
 use super::Service;
 
-/// A backlog of this size is always kept, because giving one up is costly.
+/// A backlog up to this size is always kept, because dropping a backlog is costly.
 const ROOM_BYTES_MIN: u64 = 1 << 20;
 
 impl Service {
-    /// Returns the size beyond which one group's backlog is given up, so that clients can go on writing.
+    /// Returns the size beyond which one group's backlog is dropped, so that clients can continue
+    /// to write.
     ///
     /// It is half of the free space. However many groups have a backlog, they therefore leave some for the tables.
     pub fn backlog_room(&self) -> u64 {

@@ -1,4 +1,5 @@
-//! What the comparisons of indexes and of regions share: reading one side, pacing, and counting differences.
+//! Helpers that the comparisons of indexes and of regions share: reading one side of a comparison,
+//! pacing, and counting differences.
 
 use crate::router::encoding::not_understood;
 use crate::router::{Consistency, Key, Retries, Router, Target};
@@ -13,13 +14,13 @@ use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How many differences of one comparison are named.
+/// The maximum number of differences that one comparison reports as examples.
 const EXAMPLES_MAX: usize = 10;
 
 /// No group answers for more keys at once.
 pub const KEYS_MAX: usize = 32;
 
-/// The longest rest after one page.
+/// The longest pause after one page.
 const REST_MAX: Duration = Duration::from_secs(1);
 
 /// How often a comparison looks whether the writes on their way have arrived.
@@ -55,7 +56,7 @@ impl Pace {
     }
 }
 
-/// What one comparison has found.
+/// The differences that one comparison has found.
 #[derive(Debug, Default)]
 pub struct Differences {
     pub count: u64,

@@ -1,4 +1,5 @@
-//! A leader's work after a clock has been ahead: it gives the present time to what that clock has dated.
+//! A leader's cleanup after a clock has been ahead: it replaces the future timestamps that this
+//! clock has written with the current time.
 
 use crate::router::{Router, encoding};
 use ringleader_core::host::GroupId;
@@ -13,7 +14,8 @@ pub fn may_redate(node: &Node<NodeState>) -> bool {
     clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
 }
 
-/// Returns the first command that a group needs, if it holds a time from the future.
+/// Returns the first command that re-timestamps a group's data, if the group holds a timestamp in
+/// the future.
 pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Operation> {
     let (node, encoder) = (router.node(), router.encoder());
     let look = |state: &NodeState| {
@@ -22,7 +24,7 @@ pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Op
     may_redate(node).then(|| node.reader(group).read_eventual(look))??
 }
 
-/// Commits such commands until none is left, or one fails.
+/// Commits commands that re-timestamp a group's data, until none is left or one fails.
 pub(super) async fn redate(router: Router, group: GroupId) {
     tracing::warn!(group = group.0, "a clock has been ahead: undoing the times that it has left");
     let mut next = None;

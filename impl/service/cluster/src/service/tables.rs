@@ -18,17 +18,18 @@ use ringleader_table::request::{self, Found, Operation, Read};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a creation of unknown outcome waits for a leader that can tell: a few elections.
+/// How long a `CreateTable` with an unknown outcome waits for a leader that can tell whether it
+/// succeeded. This allows for a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a request waits for a table's partitions to take its change.
+/// How long a request waits for a table's partitions to apply its schema change.
 const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
 /// How long a request waits for the home group if a partition could answer instead.
 const HOME_GROUP_MAX: Duration = Duration::from_secs(1);
 
-/// A UUID of version 4 made of random bits.
+/// Turns random bits into a version 4 UUID.
 fn table_id(random: u128) -> TableId {
     TableId(random & !(0xF << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62)
 }
@@ -61,8 +62,8 @@ impl Service {
         Ok(encode_changed_table(&changed?, &self.place, unix_ms()))
     }
 
-    /// The table that a creation of unknown outcome made, if the next leader has it. A client that sends
-    /// no invocation id then has no reason to retry.
+    /// Returns the table that a creation with an unknown outcome has made, if the next leader has
+    /// it. A client that sends no invocation id then has no reason to retry.
     async fn created(&self, name: &TableName, id: TableId) -> Option<TableDetails> {
         loop {
             match self.table(name, Consistency::Strong).await {
@@ -125,7 +126,7 @@ impl Service {
             Ok(table) => table,
             Err(error) => return Err(self.naming_every_index(change, error).await),
         };
-        // Only this answer shows the removal of a limit.
+        // Echo the requested limits. The removal of a limit is visible only in this response.
         let shown = &mut table.options;
         shown.capacity.on_demand = change.capacity.on_demand.or(shown.capacity.on_demand);
         for (index, options) in &mut shown.indexes {
@@ -135,7 +136,8 @@ impl Service {
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
-    /// A table refuses a switch to provisioned mode for the first index that is given no throughput. This names all.
+    /// Extends the error for a switch to provisioned mode so that it names every index that was
+    /// given no throughput. The table's own error names only the first.
     async fn naming_every_index(&self, change: &TableChange, error: ApiError) -> ApiError {
         let update = &change.update;
         if error.kind() != ErrorKind::Validation
@@ -214,8 +216,8 @@ impl Service {
         Ok(encode_table(&table, &self.place, unix_ms()))
     }
 
-    /// Replaces the home group's counts by the sums over the partitions, as far as they answer: counts
-    /// are advisory, and an unreachable partition must not hide the table's definition.
+    /// Replaces the home group's counts with the sums over the partitions that answer. Counts are
+    /// advisory, and an unreachable partition must not make the table's definition unavailable.
     async fn count_partitions(&self, report: &mut TableReport) {
         if !self.router.encoder().has_version_3() {
             return;

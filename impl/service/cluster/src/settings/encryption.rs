@@ -1,4 +1,5 @@
-//! The promise behind `SSESpecification`: every node encrypts its files, and no other node may join.
+//! The guarantee behind `SSESpecification`: every node encrypts its files, and no unencrypted node
+//! may join.
 
 use super::{ClusterSettings, INTERVAL, KEY, PEER_TIMEOUT};
 use crate::control::Registry;
@@ -48,7 +49,8 @@ impl ClusterSettings {
                 "node {node} does not answer; start it, or drain it if it is gone"
             ));
         }
-        // From that level on, no node of a release without encryption can join.
+        // Require feature level 5, from which on a node of a release without encryption cannot
+        // join.
         if self.registry.node().cluster().identity().level < FeatureLevel::FIFTH
             || recorded.generation < self.agreed.borrow().generation.max(1)
         {

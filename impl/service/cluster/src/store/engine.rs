@@ -71,7 +71,7 @@ pub(super) fn open_store(
     }
 }
 
-/// The most memory that the store leaves to the buffers of backups and restores.
+/// The maximum part of the memory budget that is set aside for the buffers of backups and restores.
 const BACKUP_BYTES_MAX: usize = 256 << 20;
 
 fn options(config: &Config, space: &Space) -> StoreOptions {
@@ -123,8 +123,10 @@ pub(super) fn open(
     Ok(store)
 }
 
-/// Whether the log holds all that these groups have ever applied. A founder's log that says nothing of a group does
-/// not: after a repair, only the store knows that the node is no longer an initial member of that group.
+/// Returns whether the log holds everything that these groups have ever applied.
+///
+/// A founder's log that has no record of a group does not count. After a repair, only the store
+/// knows that the node is no longer an initial member of that group.
 pub(super) fn can_rebuild(
     log: &Recovered,
     mut groups: std::ops::Range<u32>,

@@ -1,8 +1,11 @@
-//! A new store beside one that is damaged or lost, and the exchange of the two.
+//! Builds a new store beside one that is damaged or lost, and then swaps the two.
 //!
-//! The new one is made in `DATA_DIR/repair`. Once it is whole, the old one moves to `DATA_DIR/damaged-N`,
-//! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
-//! one, all of the other, or not at all; and then the next repair begins anew.
+//! The new store is built in `DATA_DIR/repair`. Once it is complete, the old store moves to
+//! `DATA_DIR/damaged-N`, starting with `node.toml`. The new store then moves into place, ending
+//! with `node.toml`.
+//!
+//! A node therefore starts either from the whole old store or from the whole new one. If the swap
+//! is interrupted, the node does not start at all, and the next repair starts over.
 
 use super::aside::{self, names, rename};
 use super::{Directory, Engine, Marker, Space, Start, Store, damage, engine};
@@ -25,7 +28,7 @@ pub struct Renewal<'c> {
     /// What the old `node.toml` says about the cluster, if it can be read.
     pub old_identity: Option<Identity>,
     config: &'c Config,
-    /// Keeps the node from starting, and a second repair.
+    /// The lock of the data directory, which keeps out both the node and a second repair.
     lock: Arc<dyn Disk>,
 }
 
@@ -34,7 +37,7 @@ impl<'c> Renewal<'c> {
         let directory = Directory(&config.data_dir);
         encryption::check_key(config)?;
         let lock = directory.tree_disk(None)?;
-        // Anything may be wrong with the old store, but it must not be that of another node.
+        // Tolerate any damage in the old store, but refuse a store that belongs to another node.
         let old_identity = match directory.check_identity(&Marker::of(config), None) {
             Err(foreign @ Failure::Configuration(_)) => return Err(foreign),
             checked => checked.ok(),
@@ -47,7 +50,7 @@ impl<'c> Renewal<'c> {
                 log.display()
             )));
         }
-        // A running node holds the lock of its log.
+        // Check that the node is not running. If it were, it would hold the lock of its log.
         if files.is_directory(&log) {
             drop(directory.disk()?);
         }
@@ -64,7 +67,7 @@ impl<'c> Renewal<'c> {
         Ok(Self { store, old_identity, config, lock })
     }
 
-    /// The old store's data key, if it has one that can be read.
+    /// Returns the old store's data key, if it has one that can be read.
     fn old_key(&self) -> Result<Option<Key>, Failure> {
         let master = encryption::master_keys(self.config)?;
         Ok(Directory(&self.config.data_dir).read_key(master.as_ref()).ok().flatten())
@@ -121,7 +124,7 @@ impl<'c> Renewal<'c> {
     /// Leaves the directory as it was.
     pub fn abandon(self) {
         drop(self.store);
-        // What stays, the next repair removes.
+        // Ignore a failure, because the next repair removes whatever is left.
         let _ = files().remove_directory(&Directory(&self.config.data_dir).renewal());
     }
 
@@ -141,7 +144,7 @@ impl<'c> Renewal<'c> {
     }
 }
 
-/// What moves where, in order.
+/// Returns the renames that swap the stores, in the order in which they must be made.
 fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
     let names = names(config).chain([FORGOTTEN, aside::KEPT].map(str::to_owned));

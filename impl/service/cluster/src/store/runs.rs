@@ -1,4 +1,5 @@
-//! `runs.json`: the latest starts of a node, by which its peers tell its directory from an old copy.
+//! The file `runs.json`, which lists the latest starts (*runs*) of a node. Its peers use them to
+//! tell the node's directory from an old copy.
 
 use super::{Directory, REPAIR_ADVICE, write_durably};
 use ringleader_core::host::witness::Runs;
@@ -9,7 +10,7 @@ use std::path::Path;
 
 pub(super) const FILE: &str = "runs.json";
 
-/// A directory of an earlier release has none.
+/// Reads the runs. A missing file, as in a directory of an earlier release, counts as no runs.
 pub(super) fn read(data_dir: &Path) -> Result<Runs, Failure> {
     let directory = Directory(data_dir);
     match files().read(&data_dir.join(FILE)) {

@@ -1,4 +1,5 @@
-//! Says why a request would be allowed or denied, with the code that decides real requests.
+//! Explains why a request would be allowed or denied, using the same code that decides real
+//! requests.
 
 use super::caller::Caller;
 use super::decision::{Case, Source};
@@ -29,7 +30,8 @@ pub struct Inquiry {
     context: Vec<String>,
 }
 
-/// A request with the given values, and otherwise with the defaults of its action.
+/// A hypothetical request. Its condition keys have the given values, or else the defaults of its
+/// action.
 struct Supposed<'a>(&'a Case<'a>, Vec<(Key, &'a str)>);
 
 impl Context for Supposed<'_> {

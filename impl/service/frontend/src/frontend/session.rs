@@ -1,7 +1,9 @@
 //! Session tokens in requests and answers.
 //!
-//! A request with a token gets a [`Tracker`], which the router and the cache keep up to date. Other requests are not
-//! tracked. Their answers all carry one token, which stands for everything and sends a session to the leaders first.
+//! A request with a token gets a [`Tracker`], which the router and the cache keep up to date. Other
+//! requests are not tracked. Their responses all carry the same *untracked* token, which says that
+//! the client may have seen anything. A session that starts with that token reads from the leaders
+//! first.
 
 use super::state::Server;
 use crate::access::Caller;
@@ -16,7 +18,7 @@ impl Server {
         self.service.node.cluster().identity().cluster.map(ClusterId::folded)
     }
 
-    /// The tracker of a request that has this text for its token.
+    /// Parses a request's session token, and returns a tracker for it.
     pub(super) fn begin_session(&self, text: &str) -> Result<Rc<Tracker>, ApiError> {
         let cluster = self.cluster_hash().ok_or_else(|| {
             let message = "Session tokens need the cluster's id, which this node does not know yet";
@@ -25,13 +27,13 @@ impl Server {
         session::parse(cluster, text).map(|it| Tracker::new(it.in_era(self.service.registry.era())))
     }
 
-    /// The text for the answer to a tracked request.
+    /// Returns the encoded session token for the response to a tracked request.
     pub(super) fn session_token(&self, tracker: &Tracker) -> String {
         let token = tracker.token().in_era(self.service.registry.era());
         session::encode(self.cluster_hash().unwrap_or_default(), &token)
     }
 
-    /// Lets all threads know the token of untracked requests, once the cluster has an id.
+    /// Publishes the token for untracked requests to all threads, once the cluster has an id.
     pub(super) fn publish_untracked_token(&self) {
         if self.shared.untracked_token.get().is_none()
             && let Some(cluster) = self.cluster_hash()

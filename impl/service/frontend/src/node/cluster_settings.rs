@@ -1,5 +1,5 @@
-//! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes,
-//! and those that a node which joins takes as its defaults.
+//! The settings that a node passes on to routers and to joining nodes. A stand-alone router adopts
+//! them, so that it cannot disagree with the nodes. A joining node uses them as its defaults.
 
 use bytes::Bytes;
 use ringleader_cluster::settings::{ClusterSettings, Report};
@@ -15,7 +15,7 @@ use ringleader_state::NodeState;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-/// How the names of the settings begin that a node inherits when it joins.
+/// The name prefixes of the settings that a node inherits when it joins.
 const INHERITED: &[&str] = &[
     "admission",
     "copies",
@@ -43,10 +43,11 @@ pub struct SharedSettings {
     pub inherited: toml::Table,
 }
 
-/// Lets routers ask this node for its settings.
+/// Registers the service through which routers and joining nodes ask this node for the settings.
 pub(crate) fn serve(node: &Node<NodeState>, config: &Config, cluster: Rc<ClusterSettings>) {
     let mut inherited = toml::Table::try_from(config).unwrap_or_default();
-    // The other regions are of no use without their secret, which is a file of each node.
+    // Leave out `regions`. It is useless without the replication secret, which each node needs as a
+    // local file.
     inherited.retain(|name, _| {
         name != "regions" && INHERITED.iter().any(|start| name.starts_with(*start))
     });

@@ -7,8 +7,9 @@
 //! aws_session_token = optional; a request must then carry it
 //! ```
 //!
-//! Every profile from which botocore gets a key gives the same key, secret and token here. Other settings,
-//! such as `region`, are ignored. The differences are deliberate:
+//! If botocore gets a key from a profile, this parser gets the same key, secret and token from it.
+//! Other settings, such as `region`, are ignored. The following differences from botocore are
+//! deliberate:
 //!
 //! * A profile with an empty key or secret is skipped with a warning, like one that lacks either.
 //! * The first release ignored indentation and took `[DEFAULT]` for a profile, and its files still work: a
@@ -26,13 +27,13 @@ use std::fmt;
 const KEY: &str = "aws_access_key_id";
 const SECRET: &str = "aws_secret_access_key";
 
-/// In order of precedence.
+/// The settings that hold a session token, in order of precedence.
 const TOKENS: [&str; 2] = ["aws_security_token", "aws_session_token"];
 
-/// Every profile inherits the settings of this section. It is not the profile `default`.
+/// The section whose settings every profile inherits. It is distinct from the profile `default`.
 const DEFAULTS: &str = "DEFAULT";
 
-/// Who may sign: access keys with their secrets.
+/// The access keys that may sign requests, with their secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
     /// Two profiles may give one access key different secrets or tokens.
@@ -41,7 +42,7 @@ pub struct Credentials {
     profiles: Vec<(String, String, Secret)>,
 }
 
-/// What belongs to an access key. Never printed.
+/// The secret and the optional session token of an access key. They are never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret {
     pub secret_key: String,
@@ -128,7 +129,7 @@ impl Credentials {
         self.profiles.push((profile.to_owned(), key, secret));
     }
 
-    /// The secrets of an access key.
+    /// Returns the secrets of an access key.
     pub(crate) fn find(&self, access_key: &str) -> &[Secret] {
         self.keys.get(access_key).map_or(&[], Vec::as_slice)
     }
@@ -150,7 +151,7 @@ fn has_quotes_or_a_comment(value: &str) -> bool {
         || value.split_whitespace().skip(1).any(|it| it.starts_with(['#', ';']))
 }
 
-/// Whether a continuation line looks like a key, a secret or a token.
+/// Returns whether a continuation line looks like the setting of a key, a secret or a token.
 fn swallows_a_credential(section: &Section<'_>) -> bool {
     let mut continuations = section.settings.iter().flat_map(|(_, value)| value.lines().skip(1));
     let names = [KEY, SECRET, TOKENS[0], TOKENS[1]];

@@ -1,4 +1,5 @@
-//! The keys of users. A key's secret is derived from its id and from `access_secret_file`, so the cluster stores none.
+//! Issues the access keys of users. A key's secret is derived from its id and from
+//! `access_secret_file`, so the cluster does not store any secrets.
 //!
 //! ```text
 //! id     = "RLAK", 4 characters that name the access secret, 12 random characters
@@ -15,7 +16,8 @@ const PREFIX: &str = "RLAK";
 const ID_LENGTH: usize = 20;
 const SECRET_LENGTH_MIN: usize = 32;
 
-/// The access secrets, each with the beginning of its ids. The first one issues new keys.
+/// The access secrets, each with the prefix of the ids that it issues. New keys are issued with the
+/// first secret.
 #[derive(Default)]
 pub struct Issuer(Vec<(String, hmac::Key)>);
 
@@ -32,7 +34,7 @@ pub fn letters(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// The secrets in a file, one on each line.
+/// Returns the secrets in a file that has one secret per line.
 pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
     let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();

@@ -22,7 +22,7 @@ impl Address {
         }
     }
 
-    /// Whether it stands for all interfaces, as `0.0.0.0` does.
+    /// Returns whether the address stands for all interfaces, as `0.0.0.0` does.
     pub(crate) fn is_wildcard(&self) -> bool {
         matches!(self, Self::Ip(address) if address.ip().is_unspecified())
     }

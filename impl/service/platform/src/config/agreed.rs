@@ -16,12 +16,13 @@ pub const KEY: &str = "cluster/settings";
 
 pub const GRACE: &str = "kv_tombstone_grace";
 
-/// The one of these settings that takes effect without a restart.
+/// The only one of the settings in `NAMES` that takes effect without a restart.
 const COPIES: &str = "copies";
 
 const NAMES: [&str; 6] = ["admission", COPIES, "index_lag_ms", "kv_abandon_after", GRACE, "region"];
 
-/// Every entry of this table belongs to the cluster too, except `node_units`.
+/// The name of the TOML table with the admission settings. All its entries except `node_units` also
+/// belong to the cluster.
 const ADMISSION: &str = "admission_settings";
 
 /// Settings by name. An entry of a table has a name such as `admission_settings.throttle`.
@@ -110,7 +111,7 @@ impl Agreed {
         }
     }
 
-    /// The settings in which `own` differs from the cluster.
+    /// Returns the names of the settings in which `own` differs from the cluster's values.
     pub(crate) fn differences(&self, own: &Values) -> Vec<String> {
         let entries = own.keys().map(String::as_str).filter(|it| !NAMES.contains(it));
         let differs = |name: &&str| self.generation > 0 && self.values.get(*name) != own.get(*name);
@@ -173,7 +174,7 @@ impl Agreed {
         let applied: Config = all
             .try_into()
             .map_err(|error: toml::de::Error| error.to_string().trim().replace('\n', " "))?;
-        // It is no setting of a node, so the table does not hold it.
+        // `cache` is not serialized, so the round trip through TOML has lost it.
         Ok(Config { cache: config.cache, ..applied })
     }
 }
@@ -188,7 +189,9 @@ impl Config {
             .collect()
     }
 
-    /// Takes the cluster's values from the data directory, and warns of each one that overrides a given setting.
+    /// Applies the cluster's settings from the data directory, and warns about each one that
+    /// overrides an explicitly given value. Fails if the node lacks a key or credentials that the
+    /// cluster requires.
     pub(super) fn in_cluster(self, is_given: impl Fn(&str) -> bool) -> Result<Self, String> {
         let agreed = Agreed::read(&self.data_dir)?;
         agreed.check_encryption(&self)?;

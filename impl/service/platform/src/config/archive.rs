@@ -47,7 +47,7 @@ impl fmt::Display for Location {
     }
 }
 
-/// The S3 service. What is absent comes from AWS's environment variables.
+/// The S3 service to use. Settings that are not given come from AWS's environment variables.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct S3 {
     /// The address of an S3-compatible service, in place of AWS's.

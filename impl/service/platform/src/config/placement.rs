@@ -9,15 +9,15 @@ use std::path::Path;
 /// The file in which a node keeps the id that it got when it joined.
 pub const JOINED: &str = "joined.toml";
 
-/// The longest name of a zone.
+/// The maximum length of a zone's name, in bytes.
 const ZONE_LENGTH_MAX: usize = 64;
 
 const WEIGHT_MAX: u32 = 10_000;
 
-/// A partition below this size would split for every few items.
+/// The lower limit for `split_bytes`. With less, a partition would split every few items.
 const SPLIT_BYTES_MIN: u64 = 1024;
 
-/// A year. It keeps the planner's times far from overflow.
+/// The upper limit for `heal_after`: one year. This keeps the planner's times far from overflow.
 const HEAL_AFTER_MAX: u64 = 365 * 24 * 3600;
 
 impl Config {

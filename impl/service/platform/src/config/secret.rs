@@ -1,4 +1,4 @@
-//! The further peer secrets that a node accepts while the secret is rotated.
+//! The additional peer secrets that a node accepts while the secret is being rotated.
 
 use super::Config;
 use crate::exit::Failure;
@@ -17,7 +17,8 @@ impl Config {
         Some(name.into())
     }
 
-    /// One secret per line. The whole text counts too, because a secret may have several lines.
+    /// Reads the additional secrets, one from each line. The file's whole text is accepted as well,
+    /// because a secret may span several lines.
     pub(crate) fn accepted_secrets(&self) -> Result<Vec<Vec<u8>>, Failure> {
         let Some(path) = self.accepted_secrets_file() else { return Ok(Vec::new()) };
         let unusable = |why: String| Failure::Configuration(format!("{}: {why}", path.display()));

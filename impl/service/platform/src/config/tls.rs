@@ -1,4 +1,4 @@
-//! Certificates and keys: for clients of the API, and for nodes among themselves.
+//! TLS certificates and keys, for the client API and for the connections between nodes.
 //!
 //! Files are PEM. They are read when a node starts, and again when they change.
 
@@ -26,7 +26,7 @@ use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{CertificateError, ClientConfig, Error, ServerConfig};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// What a node shows to clients of the API.
+/// The certificate and key that a node presents to API clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiTls {
@@ -36,7 +36,8 @@ pub struct ApiTls {
     key: PathBuf,
 }
 
-/// What a node shows to its peers, and what it wants to see.
+/// The certificate and key that a node presents to its peers, and the authority against which it
+/// verifies theirs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeTls {
@@ -44,7 +45,8 @@ pub struct NodeTls {
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
-    /// Who signed the certificates of all nodes. Any holder of one is taken for a node.
+    /// The authority that signed the certificates of all nodes. Anyone who holds a certificate from
+    /// it is accepted as a node.
     authority: PathBuf,
 }
 
@@ -203,7 +205,8 @@ pub fn host_of(address: &str) -> &str {
     host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
 }
 
-/// Says in words what is wrong with a certificate, where the library would print its internal form.
+/// Describes what is wrong with a certificate. Errors that the TLS library would print in debug
+/// form get a readable message.
 fn describe(error: &CertificateError) -> String {
     let internal = format!("{error:?}");
     if internal.contains("UnsupportedSignatureAlgorithm") {

@@ -1,4 +1,4 @@
-//! Which web pages may send requests without a signature.
+//! Decides which web pages may send requests without a signature.
 
 use super::tls::host_of;
 use std::net::IpAddr;

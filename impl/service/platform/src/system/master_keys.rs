@@ -15,7 +15,8 @@ pub struct MasterKeys {
     keys: Vec<Key>,
 }
 
-/// Why an envelope cannot be opened. The text follows the name of its file.
+/// The reason why an encrypted envelope cannot be opened. The message is worded to follow the name
+/// of the envelope's file.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("is encrypted with the master key {0}, and encryption_key_file {1}")]
@@ -34,7 +35,7 @@ pub fn data_key(secret: &[u8; 32]) -> Key {
     Key::new(secret, fill_random)
 }
 
-/// No error repeats any of the text.
+/// Parses a key file. Error messages never quote the file's text, which is secret.
 fn parse(bytes: &[u8]) -> Result<Vec<Key>, String> {
     let (text, ..) = encoding_rs::UTF_8.decode(bytes);
     let lines = (1..).zip(text.lines().map(|it| it.trim_start_matches('\u{feff}').trim()));
@@ -57,7 +58,7 @@ impl MasterKeys {
     pub fn read(path: Option<&Path>) -> Result<Option<Self>, String> {
         let Some(path) = path else { return Ok(None) };
         let unusable = |why| format!("encryption_key_file {}: {why}", path.display());
-        // A device or a pipe has no length, and may never end.
+        // Check the length first, because a device or a pipe has none and may never end.
         let keys = match files().length(path) {
             Some(0) => Err("it is empty, or no regular file".to_owned()),
             Some(length) if length > FILE_BYTES_MAX => Err(format!("it has {length} bytes")),

@@ -1,4 +1,5 @@
-//! The process as a whole: its cores, its output, the mode and the owner of its files, and its limit of file descriptors.
+//! Process-wide resources: the cores, the standard streams, the mode and owner of new files, and
+//! the limit on file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
@@ -12,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
-/// The cores that the process may use. A simulated one has one.
+/// Returns the number of cores that the process may use. A simulated process has one.
 pub(crate) fn cores() -> usize {
     let cores = simulated().is_none().then(std::thread::available_parallelism);
     cores.and_then(Result::ok).map_or(1, usize::from)
@@ -102,7 +103,7 @@ impl ReturnToOwner {
 impl Drop for ReturnToOwner {
     fn drop(&mut self) {
         let Some((directory, user, group)) = &self.0 else { return };
-        // The data directory itself may be a link.
+        // Resolve the path first, because the data directory itself may be a symbolic link.
         let Ok(directory) = directory.canonicalize() else { return };
         if let Err(error) = give(&directory, (*user, *group)) {
             let directory = directory.display();
@@ -113,8 +114,9 @@ impl Drop for ReturnToOwner {
     }
 }
 
-/// Changes the owner of what belongs to root at and below a path. It follows no link, and leaves a file with several names
-/// alone, because the other name may be outside the directory.
+/// Changes the owner of everything that belongs to root at and below `path`. Symbolic links are not
+/// followed. A file with several hard links is skipped, because another link may be outside the
+/// directory.
 fn give(path: &Path, owner: (u32, u32)) -> io::Result<()> {
     let found = std::fs::symlink_metadata(path)?;
     if found.is_dir() {

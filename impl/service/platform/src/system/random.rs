@@ -1,9 +1,10 @@
-//! Random numbers for names: request ids, table ids, incarnations.
+//! Random numbers for identifiers: request ids, table ids and incarnations.
 
 use ringleader_node::system::fill_random;
 use std::cell::Cell;
 
-/// A generator (splitmix64, Steele et al. 2014), seeded by the operating system. Not for secrets.
+/// A pseudorandom generator (splitmix64, Steele et al. 2014) that is seeded by the operating
+/// system. It is not suitable for secrets.
 #[derive(Debug)]
 pub struct Random(Cell<u64>);
 

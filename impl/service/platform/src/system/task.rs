@@ -1,7 +1,7 @@
 //! Tasks, and threads that run them.
 //!
-//! The compiler copies tokio's task machinery for each type that is spawned. These functions box their argument, so
-//! that one copy serves all callers.
+//! The compiler generates a copy of Tokio's task machinery for each type of future that is spawned.
+//! These functions box their argument, so that one copy serves all callers.
 
 use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::simulated;

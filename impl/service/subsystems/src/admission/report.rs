@@ -16,7 +16,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 const HOTTEST_KEYS_SHOWN: usize = 10;
-/// Tables in one answer of a node. Each has at most 21 sources of about 40 KB.
+/// The maximum number of tables in one response from a node. A table has at most 21 sources, with
+/// about 40 KB of usage data each.
 const TABLES_PER_CALL: usize = 4;
 
 /// The usage of a table and its global indexes, by table and index.
@@ -89,7 +90,7 @@ impl Report {
 }
 
 impl Admission {
-    /// What this router has seen of these tables.
+    /// Returns the usage of the named tables that this router has recorded.
     pub(super) fn local_usage(&self, names: &[TableName]) -> Usages {
         let mut usages = Usages::new();
         for table in names.iter().filter_map(|name| self.cached(name)) {

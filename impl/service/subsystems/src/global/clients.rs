@@ -1,4 +1,5 @@
-//! Requests of clients that affect another region: that region authorizes and audits them, or executes them.
+//! Client requests that affect another region. That region either authorizes and audits the
+//! request, or executes it.
 
 use super::history::is_of_earlier_release;
 use super::messages::{Request, Response};
@@ -16,10 +17,11 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// How long a request waits for a region that it can do without. A lost region must be removable.
+/// How long a request waits for a region whose answer is optional. The wait is limited so that a
+/// lost region can still be removed.
 pub(super) const SILENT_REGION_MAX: Duration = Duration::from_secs(2);
 
-/// How long a router goes by the regions that the nodes have named.
+/// How long a router caches the names of regions that it got from the nodes.
 const NAMES_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The layers above, which know about clients and policies.
@@ -27,7 +29,8 @@ pub trait Host {
     /// Decides a petition by this region's policies, and audits it.
     fn judge<'a>(&'a self, petition: &'a Petition) -> LocalBoxFuture<'a, Result<(), ApiError>>;
 
-    /// Decides for a region that cannot be asked, by the policies of the user alone.
+    /// Authorizes a request on behalf of a region that cannot be asked, using only the user's
+    /// policies.
     fn judge_for(&self, region: &str, petition: &Petition) -> Result<(), ApiError>;
 
     /// Authenticates, authorizes and executes a request, and returns the body of its answer.
@@ -37,7 +40,7 @@ pub trait Host {
     fn record(&self, operation: &str, table: &TableName);
 }
 
-/// A client, as the region that has authenticated it describes it.
+/// A description of a client, made by the region that authenticated it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Asker {
     pub region: String,
@@ -50,7 +53,8 @@ pub struct Asker {
     pub request_id: String,
 }
 
-/// What a client wants in another region. The order of variants is the wire form.
+/// The change that a client requests in another region. The order of variants is part of the wire
+/// format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
     Create,
@@ -58,7 +62,7 @@ pub enum Purpose {
     UpdateTimeToLive,
 }
 
-/// A request for a region's consent.
+/// A request for another region's authorization of a change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Petition {
     pub asker: Asker,
@@ -78,14 +82,15 @@ pub struct Forwarded {
     pub is_secure: bool,
 }
 
-/// How a petition was allowed.
+/// How a request for another region's authorization was allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Consent {
-    /// By its region.
+    /// The other region allowed the request.
     Given,
-    /// By the user's policies alone, because one of the two regions runs an earlier release.
+    /// Only the user's policies were checked, because one of the two regions runs an earlier
+    /// release.
     NotKnown,
-    /// By the user's policies alone, because its region does not answer.
+    /// Only the user's policies were checked, because the other region does not answer.
     Silent,
 }
 
@@ -136,7 +141,8 @@ impl Global {
         Ok(names)
     }
 
-    /// Has a region decide a petition. Only a new replica cannot do without its region's answer.
+    /// Asks a region to authorize a change. The region's answer is required only for creating a
+    /// replica. For other changes, the user's policies decide if the region does not answer.
     pub(super) async fn petition(
         &self,
         region: &str,
@@ -167,7 +173,9 @@ impl Global {
         }
     }
 
-    /// Answers a petition. A replica notes the consent to its removal, without which a policy would keep its table.
+    /// Answers another region's request for authorization. If the request is the final one to
+    /// remove this replica, records the consent. Without that record, a policy would make this
+    /// region keep its table.
     pub(super) async fn answer_petition(&self, petition: &Petition) -> Result<Response, ApiError> {
         let host = self.host()?;
         match host.judge(petition).await {

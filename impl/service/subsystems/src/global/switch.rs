@@ -1,4 +1,5 @@
-//! Cutting a region off and evacuating it. Each is a value of the region's control plane, so it outlasts restarts.
+//! The switches that cut a region off and evacuate it. Each is stored in the region's control
+//! plane, so it survives restarts.
 
 use super::{Global, unavailable};
 use ringleader_api::ApiError;
@@ -13,15 +14,17 @@ const EVACUATED: &str = "region/evacuated";
 /// often, do so every two seconds.
 pub const SWITCH_DELAY_MAX: Duration = Duration::from_millis(2_500);
 
-/// How long a server that is out of touch holds its clients back. It then serves them, as it must if the control plane is down.
+/// How long a server that has lost contact with the control plane makes its clients wait. After
+/// that it serves them, as it must if the control plane is down.
 const HOLD_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The wait of a server that may have missed a switch.
+/// A period in which a server makes its clients wait, because it may have missed a switch.
 #[derive(Clone, Copy)]
 pub(super) struct Hold {
-    /// The last update of the registry before the wait. Each time out of touch has one wait.
+    /// The time of the registry's last update before the wait. It identifies the loss of contact,
+    /// so that each one causes only one wait.
     after: Option<Instant>,
     until: Instant,
 }
@@ -30,9 +33,9 @@ pub(super) struct Hold {
 pub enum Switch {
     /// Stop all replication to and from the region. It goes on serving clients.
     Cut,
-    /// Answer clients with 503. Replication goes on.
+    /// Answer clients with status 503. Replication continues.
     Evacuate,
-    /// Undo both.
+    /// Undo both a cut and an evacuation.
     Restore,
 }
 

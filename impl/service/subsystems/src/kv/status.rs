@@ -1,4 +1,5 @@
-//! `GET /ringleader/kv`: the ring and this node's part in it. It shows no key and no value.
+//! Serves `GET /ringleader/kv`, which describes the ring and this node's part in it. It shows no
+//! keys or values.
 
 use super::Kv;
 use super::membership::waits_for;
