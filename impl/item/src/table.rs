@@ -207,7 +207,7 @@ pub struct LocalIndex {
 pub struct GlobalIndex {
     /// Its name.
     pub name: IndexName,
-    /// Its key.
+    /// The key schema of the table or index.
     pub key_schema: KeySchema,
     /// The attributes that the index holds.
     pub projection: IndexProjection,

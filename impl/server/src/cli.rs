@@ -170,7 +170,8 @@ fn start_log(level: &str) {
     let directives = std::env::var("RINGLEADER_LOG").ok();
     let filter = directives.and_then(|it| EnvFilter::try_new(with_present_targets(&it)).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(format!("{level},lsm_tree=warn")));
-    // The node reports a failed compaction itself. The crate would also report one that a clean stop interrupts.
+    // Silence the compaction worker of `lsm_tree`. The node reports a failed compaction itself, and
+    // the worker would also report a compaction that a clean shutdown interrupts.
     let quiet = "lsm_tree::compaction::worker=off".parse().expect("a valid directive");
     tracing_subscriber::fmt()
         .with_env_filter(filter.add_directive(quiet))

@@ -31,7 +31,7 @@ const CLOSE: Duration = Duration::from_millis(4);
 /// that take a millisecond or two.
 const RATE_ERROR_PPM: f64 = 20_000.0;
 
-/// An order that is in force.
+/// A clock or disk fault that is in effect.
 pub(crate) struct Injected {
     order: Order,
     victims: Vec<usize>,

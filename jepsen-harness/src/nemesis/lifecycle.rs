@@ -12,9 +12,9 @@ use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::proxy::{Condition, Imposed, Traffic};
 use crate::schedule::PlannedFault;
 
-/// A nemesis that was injected and is not healed yet.
+/// A nemesis that has been injected and not yet healed.
 pub(crate) enum Held {
-    /// These do not run.
+    /// The victims are not running.
     Down { victims: Vec<usize>, how: &'static str, answering: usize },
     /// The victims are paused.
     Paused { victims: Vec<usize>, answering: usize },
@@ -75,7 +75,8 @@ impl FaultTarget for Cluster {
     }
 }
 
-/// Chooses the victim, by the seed or by role. `None`: all nodes.
+/// Chooses the victim by its role, or starting from the randomly `drawn` node. Returns `None` if
+/// the fault affects all nodes.
 async fn victim(
     nemesis: &Nemesis,
     cluster: &mut Cluster,
@@ -150,8 +151,8 @@ async fn begin(nemesis: &Nemesis, cluster: &mut Cluster, victim: Option<usize>) 
     }
 }
 
-/// Heals it and says what was measured. What it stopped is started; [`Cluster::settled`] is for
-/// the caller, once everything is healed.
+/// Heals a nemesis, restarts any nodes that it stopped, and returns its measured effect. The caller
+/// must wait for [`Cluster::settled`] once every part is healed.
 async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
     match held {
         Held::Down { victims, how, answering } => {

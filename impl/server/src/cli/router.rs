@@ -133,7 +133,7 @@ pub(super) async fn route(
     Ok(())
 }
 
-/// What the next start of a router with this configuration would load.
+/// Returns a function that loads and checks the configuration as the router's next start would.
 fn next_start(arguments: &Arguments, running: &Config) -> ringleader_subsystems::health::Load {
     let (arguments, running) = (arguments.clone(), running.clone());
     let is_piped = super::serve::is_piped(arguments.config.as_deref());

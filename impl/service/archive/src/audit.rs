@@ -28,10 +28,10 @@ const DECODED: Check = |_| Ok(());
 
 #[derive(Clone, Copy, Default)]
 pub struct Counts {
-    /// The intact files, and their stored size.
+    /// The number of intact files. `bytes` is their stored size.
     pub files: u64,
     pub bytes: u64,
-    /// Those of them that the target lacked.
+    /// The number of intact files that were copied because the target lacked them.
     pub copied: u64,
 }
 
@@ -56,7 +56,8 @@ impl<'a> Audit<'a> {
         self.counts.get()
     }
 
-    /// Names the damaged and missing files of a source. `None` if its cluster has deleted it meanwhile.
+    /// Audits a source and returns a description of each damaged or missing file. Returns `None` if
+    /// the source's cluster has deleted the source in the meantime.
     pub async fn run(&self, mut source: Source) -> Result<Option<Vec<String>>, Error> {
         loop {
             self.read(&source).await?;
@@ -85,7 +86,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Copies the data files that no manifest names yet. The cluster's ledger may name them, and its next manifest will.
+    /// Copies the data files that no manifest refers to yet. The cluster's backup catalog may
+    /// already refer to them, in which case its next manifest will too.
     pub async fn copy_unnamed(&self, source: &Source) -> Result<(), Error> {
         let (folder, first) =
             (format!("{}/data", source.folder()), source.window.map_or(0, |it| it.last_round + 1));

@@ -40,17 +40,19 @@ pub(super) const COLD: &str = "InvalidObjectState";
 pub(super) const ENCRYPTED: &str = "encrypted with the master key";
 
 impl Error {
-    /// Whether the object itself is lost. No other error is a reason to give anything up.
+    /// Returns whether the object itself is lost or damaged. Only such an error justifies giving up
+    /// on any data.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing(_) | Self::Unreadable(_))
     }
 
-    /// Whether the object is encrypted with a master key that this process lacks.
+    /// Returns whether the object is encrypted with a master key that this process lacks.
     pub fn lacks_key(&self) -> bool {
         matches!(self, Self::Misconfigured(cause) if cause.contains(ENCRYPTED))
     }
 
-    /// Whether the object exists, and must be restored from cold storage before it can be read.
+    /// Returns whether the object exists but must be restored from cold storage before it can be
+    /// read.
     pub fn is_cold(&self) -> bool {
         matches!(self, Self::Refused(cause) if cause.contains(COLD))
     }
@@ -158,7 +160,7 @@ pub fn substitute_buckets(opener: Opener) {
     with_variable(&SUBSTITUTE, |it| it.0.replace(Some(opener)));
 }
 
-/// Prepares the use of a location, without reaching it yet.
+/// Returns the bucket for a location, without accessing it yet.
 pub fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
     match with_variable(&SUBSTITUTE, |it| it.0.borrow().clone()) {
         Some(opener) => Ok(opener(&location.to_string())),
@@ -166,7 +168,7 @@ pub fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
     }
 }
 
-/// Refuses the beginning of a name that could leave its bucket, or that no folder can hold.
+/// Refuses a prefix that could escape its bucket, or that is not a valid path in a folder.
 pub fn check_prefix(prefix: &str) -> Result<(), &'static str> {
     let is_bad = |part: &str| matches!(part, "" | "." | "..") || part.len() > 255;
     if prefix.split_terminator('/').any(is_bad) || prefix.contains(char::is_control) {

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 #[derive(Serialize, Deserialize)]
 pub struct Entry {
     pub table: String,
-    /// The name of a backup.
+    /// The name of the backup, if the source is a backup.
     pub name: Option<String>,
 }
 
@@ -47,19 +47,20 @@ impl Archive {
             .await
     }
 
-    /// The ids of all backups of tables, finished or not.
+    /// Returns the ids of all table backups, finished or not.
     pub async fn backup_ids(&self) -> Result<BTreeSet<String>, Error> {
         self.check().await?;
         Ok(self.objects.folders("backups").await?.into_iter().filter(|it| is_id(it)).collect())
     }
 
-    /// Fails unless the manifest of a backup is intact, and all its data files exist. It reads none of those.
+    /// Checks that a backup's manifest is intact and that all its data files exist. The content of
+    /// the data files is not checked.
     pub async fn find_backup_files(&self, id: &str) -> Result<(), Error> {
         let backup = self.backup(id).await?;
         self.find_data_files(id, backup.attempt, backup.files).await
     }
 
-    /// Fails unless so many data files of a backup exist.
+    /// Checks that the first `files` data files of a backup exist.
     pub async fn find_data_files(
         &self,
         id: &str,

@@ -80,8 +80,9 @@ impl Archive {
         Ok(found)
     }
 
-    /// Deletes the files of a series' rounds below a number. The manifests go before the data that they name, and the
-    /// latest first, so that what is left never looks whole.
+    /// Deletes the files of all rounds of a series before the round `below`. Manifests are deleted
+    /// before the data that they refer to, latest first, so that a partly deleted series never
+    /// looks intact.
     pub async fn expire(&self, series: SeriesId, below: u64) -> Result<(), Error> {
         self.check_writable().await?;
         if below == u64::MAX {
@@ -100,7 +101,7 @@ impl Archive {
             .await
     }
 
-    /// Deletes the folder of a backup. Its entry in the catalog and its manifest go first.
+    /// Deletes the folder of a backup. The catalog entry and the manifest are deleted first.
     pub async fn delete_backup(&self, folder: &str) -> Result<(), Error> {
         self.check_writable().await?;
         self.delete_entry(folder).await?;

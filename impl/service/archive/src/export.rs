@@ -54,7 +54,7 @@ impl Export {
         self.name(&self.id, "manifest-summary.json")
     }
 
-    /// Shows that the bucket takes files.
+    /// Writes the `_started` marker, which also checks that the bucket is writable.
     pub async fn begin(&self, objects: &Objects) -> Result<(), Error> {
         objects.create().await?;
         objects.put(&self.name(&self.id, "_started"), bytes::Bytes::new()).await
@@ -85,7 +85,7 @@ impl Export {
         workers::run(usize::MAX, encode).await
     }
 
-    /// Reads the data files back, and returns the text that lists them.
+    /// Reads the data files back, and returns the content of `manifest-files.json`.
     pub async fn list_stored(&self, objects: &Objects, files: u64) -> Result<String, Error> {
         let mut list = String::new();
         for name in (0..files).map(|number| self.data(number)) {
@@ -95,7 +95,8 @@ impl Export {
         Ok(list)
     }
 
-    /// Returns the same text by making the files again, for a bucket that may only be written.
+    /// Returns the content of `manifest-files.json` by generating the data files again. This is for
+    /// a bucket that may be written but not read.
     pub async fn list_remade(
         &self,
         mut reader: Reader,
@@ -110,7 +111,8 @@ impl Export {
         Ok(list)
     }
 
-    /// Writes the list of the data files, and completes the summary.
+    /// Writes the two manifests and their checksums: the list of the data files, and then the
+    /// summary.
     pub async fn finish(
         &self,
         objects: &Objects,

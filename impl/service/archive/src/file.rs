@@ -31,7 +31,7 @@ const READS_MAX: u32 = 3;
 /// The maximum length of a file's content, which is the most that the codec can decode.
 const CONTENT_BYTES_MAX: usize = ringleader_wire::limits::ANSWER_LENGTH_MAX;
 
-/// The bytes of items after which a data file ends.
+/// Returns the number of bytes of items after which a data file is closed.
 pub fn file_bytes() -> usize {
     limit(Limit::ArchiveFile, 2 << 20)
 }
@@ -93,7 +93,7 @@ pub(super) fn plain_content(name: &str, file: &Bytes) -> Option<Vec<u8>> {
     decompress(&frame).ok()
 }
 
-/// Gets the frame of a file from a node that has its key.
+/// A function that fetches the decrypted frame of a file from a node that has the file's key.
 pub type AskPeers = Rc<dyn Fn(&str) -> LocalBoxFuture<Result<Option<Bytes>, Error>>>;
 
 /// A function that validates the content of a file, and returns a description of any fault.
@@ -123,12 +123,12 @@ impl Archive {
         })
     }
 
-    /// With master keys, it encrypts the files that it writes.
+    /// Sets the master keys. If there are any, the archive encrypts the files that it writes.
     pub fn with_keys(self, master: Option<MasterKeys>) -> Self {
         Self { keys: Rc::new(Keys::new(master)), ..self }
     }
 
-    /// With peers, it also reads files whose master key it lacks.
+    /// Sets the function through which peers decrypt the files whose master key this process lacks.
     pub fn with_peers(self, peers: Option<AskPeers>) -> Self {
         Self { peers, ..self }
     }
@@ -222,7 +222,7 @@ impl Archive {
         self.with_frame(name, move |_, frame| decode(&decompress(&frame)?)).await
     }
 
-    /// The frame of a file, for a node that lacks its key.
+    /// Returns the decrypted frame of a file, on behalf of a node that lacks the file's key.
     pub async fn frame_for_peer(&self, name: &str) -> Result<Bytes, Error> {
         self.clone().with_peers(None).with_frame(name, |_, frame| Ok(frame)).await
     }
@@ -272,7 +272,8 @@ impl Archive {
         }
     }
 
-    /// A file as it is stored. It counts as missing only while the archive itself is there.
+    /// Reads a file as it is stored. The file is reported as missing only if the archive itself is
+    /// present.
     pub async fn fetch(&self, name: &str) -> Result<Bytes, Error> {
         let file = get_nonempty(&self.objects, name, None).await;
         if !matches!(file, Err(Error::Missing(_))) {

@@ -38,7 +38,7 @@ pub enum Format {
     Csv { delimiter: Option<u8>, header: Option<Vec<String>> },
 }
 
-/// The line on which a row begins, and its item or what is wrong with it.
+/// The number of the line on which a row begins, and either the row's item or an error message.
 pub type Row<T = Entry> = (u64, Result<T, String>);
 
 /// The number of bytes of text consumed, and the row that they complete, if any.
@@ -183,7 +183,7 @@ fn json_item(text: &[u8]) -> Result<PackedItem, String> {
 pub struct Reader<'f> {
     objects: Objects,
     file: &'f File,
-    /// The bytes that have been fetched.
+    /// The number of bytes fetched so far.
     pub offset: u64,
     input: Bytes,
     parser: Option<Box<Parser>>,
@@ -206,7 +206,8 @@ impl<'f> Reader<'f> {
         }
     }
 
-    /// The next rows, of which there may be none. `None` at the end. After an error the reader is of no use.
+    /// Returns the next batch of rows, which may be empty, or `None` at the end of the file. The
+    /// reader cannot be used after an error.
     pub async fn rows(&mut self) -> Result<Option<Vec<Row>>, Refusal> {
         let Some(mut parser) = self.parser.take().filter(|it| !it.has_ended) else {
             return self.compare_with_manifest().map(|()| None);

@@ -60,11 +60,13 @@ pub struct Source {
     pub(crate) is_restored: bool,
     pub writer: Option<Writer>,
     pub replicas: Replicas,
-    /// The first and the last time that it can restore. It has none while it is unfinished.
+    /// The first and the last time that the source can restore, or `None` while the source is
+    /// unfinished.
     pub times: Option<(u64, u64)>,
-    /// What is wrong with its manifest. A series is then described by its last intact round.
+    /// The problems found in the source's manifests. A damaged series is described by its last
+    /// intact round.
     pub damage: Vec<String>,
-    /// Whether `damage` only says that this process lacks the master key.
+    /// Whether the only problem in `damage` is that this process lacks the master key.
     pub lacks_key: bool,
     /// The backup's name, if this is a backup.
     pub name: Option<String>,
@@ -75,10 +77,11 @@ pub struct Source {
     pub bytes: Option<u64>,
     pub is_system: bool,
     pub is_degraded: bool,
-    /// These belong to a series.
+    /// The restorable window. Only a series has this field and the following ones.
     pub window: Option<Window>,
     pub recovery_days: Option<u64>,
-    /// What the last round has recorded about the other tables.
+    /// The last round's `common_ms`, which together with `others` records how far the archive
+    /// covers the other tables.
     pub(crate) common_ms: Option<u64>,
     pub(crate) others: Vec<(TableId, u64)>,
 }
@@ -117,7 +120,7 @@ impl Source {
 }
 
 impl Archive {
-    /// All backups and series, by table and time.
+    /// Returns all backups and series, sorted by table and time.
     pub async fn inventory(&self) -> Result<Vec<Source>, Error> {
         self.check().await?;
         let (mut all, mut failed) = (Vec::new(), Vec::new());
@@ -227,7 +230,7 @@ impl Archive {
         Ok(Source { name, times, files, items: Some(items), bytes: Some(bytes), ..source })
     }
 
-    /// The window of a series' last intact round below a number.
+    /// Returns the window recorded by the last intact round of a series before the round `below`.
     pub async fn window_below(
         &self,
         series: SeriesId,

@@ -32,7 +32,7 @@ const LISTINGS_MAX: u32 = 8;
 /// For each data key, the master keys that wrap it.
 type Wrappings = BTreeMap<String, BTreeSet<String>>;
 
-/// The generated master key of the `dev` cluster whose own archive this is.
+/// Returns the file of the generated master key, if `archive` is the archive of a `dev` cluster.
 pub fn dev_key_file(archive: &Location) -> Option<PathBuf> {
     let Location::Folder(folder) = archive else { return None };
     let file = folder.with_file_name(DEV_KEY_FILE);
@@ -185,12 +185,13 @@ impl Archive {
         ))
     }
 
-    /// Whether the key file lists earlier master keys.
+    /// Returns whether the key file also lists earlier master keys.
     pub fn is_rotating(&self) -> bool {
         self.keys.masters().len() > 1
     }
 
-    /// Wraps the data keys of one listing with the current master key. A later call finds those that it has missed.
+    /// Wraps the data keys with the current master key. It lists the keys only once, so a later
+    /// call may find keys that this one missed.
     pub async fn rewrap(&self) -> Result<(), Error> {
         self.check().await?;
         self.rewrap_keys(self.wrappings().await?).await.map(drop)
@@ -209,7 +210,8 @@ impl Archive {
         Ok(all.into_keys().collect())
     }
 
-    /// Rewraps the data keys, and deletes what the earlier master keys wrap. Returns the number of data keys.
+    /// Rewraps the data keys with the current master key, and deletes the copies that earlier
+    /// master keys wrap. Returns the number of data keys.
     pub async fn rotate(&self) -> Result<usize, Error> {
         self.check().await?;
         let ids = self.rewrap_keys(self.all_wrappings(None).await?).await?;

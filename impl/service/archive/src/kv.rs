@@ -10,7 +10,8 @@ use super::{Archive, Error};
 use ringleader_core::dynamo::{Blob, Table};
 use serde::{Deserialize, Serialize};
 
-/// A key and its values. Each value follows the name of its attribute, which is empty unless the table has attributes.
+/// A key and its values. Each value is paired with the name of its attribute, which is empty unless
+/// the table has attributes.
 pub type Row = (Blob, Vec<(Blob, Blob)>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,7 +20,7 @@ pub struct Backup {
     pub table: Table,
     /// When the scan began.
     pub unix_ms: u64,
-    /// Whether some keys were read from too few owners to meet every write quorum.
+    /// Whether some keys were read from too few owners to overlap with every write quorum.
     pub is_degraded: bool,
     pub files: u64,
     pub items: u64,

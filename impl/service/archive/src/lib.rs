@@ -55,7 +55,7 @@ pub use file::{Archive, AskPeers, file_bytes};
 
 use chrono::{DateTime, SecondsFormat};
 
-/// A time in milliseconds since 1970, in the form of RFC 3339.
+/// Formats a time in milliseconds since 1970 according to RFC 3339.
 pub fn time_text(unix_ms: u64) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(DateTime::from_timestamp_millis);
     time.map_or_else(

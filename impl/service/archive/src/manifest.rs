@@ -22,7 +22,8 @@ use std::ops::RangeInclusive;
 /// An item and its key.
 pub type Entry = (Vec<u8>, PackedItem);
 
-/// The other regions of a global table, and none for an ordinary table. Earlier releases did not record them.
+/// The other regions of a global table. The list is empty for an ordinary table, and `None` in the
+/// manifests of earlier releases.
 pub type Replicas = Option<Vec<String>>;
 
 /// Identifies the cluster that wrote a manifest, and the branch of that cluster's history. The
@@ -31,9 +32,9 @@ pub type Replicas = Option<Vec<String>>;
 pub struct Writer {
     pub cluster: String,
     pub era: Era,
-    /// Tells apart copies of the cluster. It is 0 below feature level 6.
+    /// Distinguishes copies of the cluster. Always 0 below feature level 6.
     pub branch: u64,
-    /// When that branch began.
+    /// The time at which the branch began.
     pub since_ms: u64,
 }
 
@@ -45,14 +46,14 @@ pub struct Backup {
     pub table_arn: String,
     pub schema: Schema,
     pub unix_ms: u64,
-    /// Only the system backup of a deleted table expires.
+    /// The time at which the backup expires. Only the system backup of a deleted table expires.
     pub expiry_unix_ms: Option<u64>,
     pub files: u64,
     pub items: u64,
     pub bytes: u64,
     #[serde(default)]
     pub writer: Option<Writer>,
-    /// Part of the names of its data files, if the backup has begun more than once.
+    /// The attempt number in the names of the data files, if the backup was started more than once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u32>,
     #[serde(default)]
@@ -64,20 +65,21 @@ pub struct Backup {
 pub struct Round {
     pub table_arn: String,
     pub schema: Schema,
-    /// The recovery period. A series without one only serves on-demand backups.
+    /// The point-in-time recovery period, or `None` if the series only serves on-demand backups.
     pub recovery_days: Option<u64>,
     /// The timeline after the round.
     pub timeline: Timeline,
-    /// What can be restored once this file exists.
+    /// The range of times that can be restored once this manifest exists.
     pub window: Option<Window>,
     pub journals: Vec<File>,
-    /// The copy to which `items` belong.
+    /// The copy of the table to which the files in `items` belong.
     pub copy: Option<Base>,
     pub items: Vec<File>,
     /// The time up to which the archive has the writes of the other tables: see [`ringleader_core::backup::common_time`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub common_ms: Option<u64>,
-    /// Some of those tables, each with the time that its window must reach for `common_ms` to hold.
+    /// Some of the other tables, each with the time that its window must reach for `common_ms` to
+    /// be valid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<(TableId, u64)>,
     #[serde(default)]
@@ -89,18 +91,19 @@ pub struct Round {
 /// A data file of a series.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct File {
-    /// Its name within the series' folder of data.
+    /// The file's name, relative to the data folder of its series.
     pub name: String,
-    /// The lowest and the highest token in it.
+    /// The lowest and the highest token in the file.
     pub tokens: (Token, Token),
-    /// Its size before compression, roughly.
+    /// The file's approximate size before compression.
     pub bytes: u64,
 }
 
 /// The times that a series can restore, and the rounds that it needs for them.
 pub type Window = retention::Window<SeriesId>;
 
-/// Whether a text has the form of the id of a backup or a series. Such a text cannot leave its folder.
+/// Returns whether `text` has the form of a backup's or a series' id. Such an id is safe in a path,
+/// because it cannot escape its folder.
 pub fn is_id(text: &str) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-')
 }
@@ -122,7 +125,7 @@ pub fn series_folder(series: SeriesId) -> String {
     format!("series/{}-{}", series.table, series.number)
 }
 
-/// The series whose folder has this last part.
+/// Parses the id of a series, which is the last part of its folder's name.
 pub fn series_of(id: &str) -> Option<SeriesId> {
     let (table, number) = id.rsplit_once('-')?;
     let table = TableId(u128::from_str_radix(&table.replace('-', ""), 16).ok()?);
@@ -140,8 +143,8 @@ pub fn series_data(series: SeriesId, name: &str) -> String {
 
 /// Returns the name of a new data file, relative to the data folder of its series.
 ///
-/// Later rounds get subfolders, because a file system's folder holds only some millions of files, and expiry then need
-/// not read the names of newer files.
+/// Later rounds are put in subfolders, because a folder in a file system holds only a few million
+/// files. Subfolders also let expiry skip the names of newer files.
 pub fn data_name(round: u64, random: u64) -> String {
     const ROUNDS_PER_FOLDER: u64 = 4_096;
     let name = format!("{round:012}-{random:016x}");

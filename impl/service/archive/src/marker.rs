@@ -42,7 +42,8 @@ impl Archive {
         self.check().await
     }
 
-    /// Makes the location an archive, which also shows that it takes files. `cluster` is about to write to it.
+    /// Makes the location an archive by writing the marker, which also checks that the location is
+    /// writable. `cluster` is the cluster that is about to write to it.
     pub async fn prepare(&self, cluster: Option<&str>) -> Result<(), Error> {
         self.objects.create().await?;
         match self.marker().await {
@@ -54,7 +55,8 @@ impl Archive {
         }
     }
 
-    /// Stops every cluster from changing the archive, so that a copy of it stays complete.
+    /// Marks the archive as moved to `successor`. No cluster changes the archive after that, so a
+    /// copy of it stays complete.
     pub async fn retire(&self, successor: &Self) -> Result<(), Error> {
         let cluster = self.last_cluster().await.unwrap_or_default();
         self.set_marker(&Marker::Moved {
@@ -76,7 +78,7 @@ impl Archive {
         Ok(matches!(self.marker().await?, Marker::Moved { .. }))
     }
 
-    /// Returns the cluster that has prepared the archive last, if the marker names one.
+    /// Returns the cluster that last prepared the archive, if the marker names one.
     pub async fn last_cluster(&self) -> Result<Option<String>, Error> {
         let (Marker::Used(cluster) | Marker::Moved { cluster, .. }) = self.marker().await?;
         Ok(cluster)

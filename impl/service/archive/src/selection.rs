@@ -7,7 +7,7 @@ use ringleader_core::backup::restore::{self, Note, Refusal};
 use ringleader_item::TableId;
 
 impl Source {
-    /// What the choice of a source depends on.
+    /// Returns the facts about this source on which the choice depends.
     pub fn facts(&self, is_included: bool) -> restore::Source<'_, TableId> {
         restore::Source {
             kind: match self.kind {

@@ -46,13 +46,14 @@ pub enum Point {
 /// A reader's position. Reading from the same cursor always yields the same pages.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Cursor {
-    /// No earlier file of the copy has a later key than `after`.
+    /// The index of the copy's file at which reading resumes. No earlier file has a key greater
+    /// than `after`.
     file: usize,
     after: Vec<u8>,
 }
 
 impl Cursor {
-    /// The share of all tokens that lies behind.
+    /// Returns the percentage of the token space that has been read.
     pub fn percent(&self) -> u64 {
         self.after.first().map_or(0, |byte| u64::from(*byte) * 100 / 256)
     }
@@ -76,7 +77,7 @@ struct Changed {
     first: Option<(u64, Option<PackedItem>)>,
 }
 
-/// The memory that a key takes with its items.
+/// Returns the memory that a key and its items take.
 pub fn weight(key: &[u8], items: [Option<&PackedItem>; 2]) -> usize {
     ROW_OVERHEAD_BYTES
         + key.len()
@@ -221,7 +222,8 @@ impl Reader {
         &self.cursor
     }
 
-    /// The next rows, or none at the end. After an error the reader must be opened again.
+    /// Returns the next page of rows, which is empty at the end. After an error, the reader must be
+    /// opened again.
     pub async fn page(&mut self) -> Result<Vec<Row>, Error> {
         let (mut rows, mut bytes, bytes_max) = (Vec::new(), 0, file_bytes());
         while bytes < bytes_max {

@@ -45,9 +45,9 @@ const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How often a router asks the control plane for changes to the list of nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What admission control contributes to a node's reports.
+/// The interface through which admission control contributes to a node's reports.
 pub trait LoadAdvisor {
-    /// The load of the partitions that this node leads, in percent of its capacity.
+    /// Returns the load of the partitions that this node leads, in percent of the node's capacity.
     fn load_percent(&self) -> u32;
 
     /// Returns whether a partition that this node leads should be split for heat.
@@ -62,7 +62,7 @@ pub trait LoadAdvisor {
     fn relieve(&self, group: GroupId, holdings: &mut [Holding]);
 }
 
-/// The registry of a node or of a stand-alone router.
+/// Creates the registry of a node or of a stand-alone router.
 pub fn registry(node: &Node, config: &Config) -> Registry {
     let presumed = |store| presumed_nodes(node.id(), config, &node_info(config, store));
     Registry::new(node.clone(), node.store().map(|it| presumed(it.id())).unwrap_or_default())
@@ -107,7 +107,7 @@ async fn keep_fresh(registry: Registry) {
     }
 }
 
-/// What this node says about itself.
+/// Returns the description of this node that is sent to the control plane.
 pub fn node_info(config: &Config, store: u64) -> NodeInfo {
     let mut info = NodeInfo::new(store, config.zone.as_deref().unwrap_or_default());
     info.weight = if config.log_replicas.contains(&config.id) { 0 } else { config.weight };

@@ -32,7 +32,7 @@ use survey::Survey;
 
 type Node = ringleader_node::Node<ringleader_state::NodeState>;
 
-/// What a recovery would do now. This changes nothing.
+/// Returns the plan of what a recovery would do now, without changing anything.
 pub async fn plan(registry: &Registry, order: &Order) -> Result<Plan, String> {
     let survey = Survey::first(registry.node(), &order.lost).await?;
     let mut plan = Plan::of(&survey);
@@ -48,12 +48,12 @@ pub async fn plan(registry: &Registry, order: &Order) -> Result<Plan, String> {
     Ok(plan)
 }
 
-/// Has this node coordinate a recovery, unless it does already.
+/// Makes this node start coordinating a recovery, unless it is doing so already.
 pub async fn begin(node: &Node, order: Order) -> Result<(), String> {
     ask(node, node.id(), &Request::Begin(order)).await.map(drop)
 }
 
-/// How far the last recovery has come that this process has coordinated.
+/// Returns the progress of the last recovery that this process has coordinated.
 pub async fn progress(node: &Node) -> Progress {
     match ask(node, node.id(), &Request::Progress).await {
         Ok(Response::Progress(progress)) => progress,
@@ -61,7 +61,7 @@ pub async fn progress(node: &Node) -> Progress {
     }
 }
 
-/// Whether a recovery has given up this node.
+/// Returns whether a recovery has declared `node` lost and fenced it.
 pub fn is_fenced(registry: &Registry, node: NodeId) -> bool {
     let recovery = registry.value(coordinator::VALUE).and_then(|it| decode::<Recovery>(&it.1));
     recovery.is_some_and(|it| it.fenced.contains(&node))

@@ -79,7 +79,8 @@ impl Keys {
         })
     }
 
-    /// Runs for as long as the process, unless it has no such files. `load_regions` reads those for other regions.
+    /// Watches the key files and reloads them when they change. Returns only if there are no such
+    /// files. `load_regions` reloads the files that are used to reach other regions.
     pub async fn watch(
         self: Rc<Self>,
         cluster: Cluster,

@@ -92,7 +92,7 @@ fn increment(counter: &Cell<u64>) {
 
 impl Router {
     /// # Panics
-    /// Without a home group.
+    /// If `home_groups` is 0.
     pub fn new(node: Node<NodeState>, home_groups: u32, index_lag: Duration) -> Self {
         assert!(home_groups > 0, "a cluster has a home group");
         let home = |group| Rc::new(Link::new(&node, GroupId(group), &[]));
@@ -124,17 +124,17 @@ impl Router {
         self.0.era.update(|it| it.max(era));
     }
 
-    /// All home groups.
+    /// Returns all home groups.
     pub fn homes(&self) -> impl Iterator<Item = GroupId> {
         self.0.homes.iter().map(|link| link.group)
     }
 
-    /// The group that keeps a table's definition.
+    /// Returns the home group of a table, which stores the table's definition.
     pub fn home(&self, table: &TableName) -> GroupId {
         self.0.homes[place(table, self.0.homes.len())].group
     }
 
-    /// The nodes that were last said to hold a group's replicas.
+    /// Returns the nodes that were last reported to hold a group's replicas.
     pub fn hints(&self, group: GroupId) -> Vec<NodeId> {
         self.link(group).hints.borrow().clone()
     }

@@ -35,25 +35,26 @@ use ringleader_table::request::{self, Found, Operation, Read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What executes requests: the router, and what a request may need beside it.
+/// The layer that executes requests. It holds the router and everything else that a request may
+/// need.
 pub struct Service {
     pub node: Node<NodeState>,
     pub router: Router,
-    /// What the control plane has said about nodes and home groups.
+    /// The cache of the control plane's records of nodes and home groups.
     pub registry: Registry,
     /// The home groups, by number. There is at least one.
     pub homes: Vec<Handle>,
     pub notices: notices::Notices,
     pub place: Place,
     pub random: Random,
-    /// Where this node says that requests should go: host and port.
+    /// The host and port that this node returns from `DescribeEndpoints`.
     pub endpoint: String,
     pub error_wording: ErrorWording,
     /// The injected faults, if any.
     pub faults: Option<Arc<Injected>>,
 }
 
-/// What the store holds for a key, if anything, not yet decoded.
+/// An item in its stored form, not yet decoded, or `None` if the key has no item.
 pub struct Stored(pub Option<Vec<u8>>);
 
 /// The capacity that several writes have consumed, and the item collections that they wrote to.
@@ -67,17 +68,18 @@ impl Service {
         }
     }
 
-    /// The status of this node's replica of each home group.
+    /// Returns the status of this node's replica of each home group.
     pub fn home_statuses(&self) -> Vec<Status> {
         self.homes.iter().map(Handle::status).collect()
     }
 
-    /// Executes a request whose answer is no description of a table.
+    /// Executes a request whose answer is not a table description.
     pub async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
         self.execute_through(&self.router, request).await
     }
 
-    /// The same, reading items through a router that may carry a tracker.
+    /// Executes a request like `execute`, but reads items through `router`, which may carry a
+    /// session tracker.
     pub async fn execute_through(
         &self,
         router: &Router,
@@ -152,7 +154,8 @@ impl Service {
         })
     }
 
-    /// The stored form of an item. `None` if this node's replica cannot answer alone.
+    /// Returns an item in its stored form, or `None` if this node's replica cannot answer on its
+    /// own.
     pub fn stored(&self, get: &Get) -> Option<Stored> {
         let look = |state: &NodeState| state.tables().stored_item(get);
         let target = Target::new(&get.table, Key::Attributes(&get.key));
@@ -178,7 +181,7 @@ async fn get_item(router: &Router, get: Get) -> Result<Answer, ApiError> {
     Ok(Answer::GetItem { item, consumed })
 }
 
-/// The answer to a write of one item.
+/// Converts a group's answer to a single-item write to the API's form.
 pub fn written(answer: request::Answer) -> Result<Written, ApiError> {
     let request::Answer::Written(written) = answer else {
         return Err(ApiError::outcome_unknown());

@@ -49,7 +49,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 pub struct Report {
     pub requires_signatures: bool,
     pub agreed: Agreed,
-    /// Also true if it serves no clients.
+    /// Whether the node has credentials. This is also true if it serves no clients.
     credentials: Option<bool>,
     /// The ids of the node's master keys, the current one first.
     master_keys: Vec<String>,
@@ -121,13 +121,14 @@ impl ClusterSettings {
         }
     }
 
-    /// Whether the cluster requires signatures and this process cannot check them.
+    /// Returns whether the cluster requires signatures and this process cannot check them.
     pub fn lacks_credentials(&self) -> bool {
         self.config.is_open() && self.agreed.borrow().requires_signatures()
     }
 
-    /// Whether this process has reason to believe that it knows if signatures are required. Without a peer, it goes
-    /// by its store if that has been part of the cluster.
+    /// Returns whether this process can rely on its view of whether signatures are required. That
+    /// is so once a peer has answered. If none answers in time, the node trusts its store, provided
+    /// that the store has been part of the cluster.
     pub fn is_known(&self) -> bool {
         let has_history = || {
             self.registry.revision() > 0
@@ -136,7 +137,8 @@ impl ClusterSettings {
         self.has_heard.get() || self.started.elapsed() >= PEER_TIMEOUT && has_history()
     }
 
-    /// Waits for [`Self::is_known`], about as long as a request waits for a leader, and only soon after the start.
+    /// Waits for [`Self::is_known`], for about as long as a request waits for a leader. It waits
+    /// only during the first seconds after the start.
     pub async fn await_known(&self) {
         let deadline = (Instant::now() + 3 * PEER_TIMEOUT).min(self.started + 6 * PEER_TIMEOUT);
         while !self.is_known() && Instant::now() < deadline {

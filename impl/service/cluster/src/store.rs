@@ -57,14 +57,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What to do if only other replicas hold what this one has promised.
+/// The advice in error messages when only the other replicas still hold what this node has
+/// acknowledged.
 pub const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
 
-/// The view of the store, and the stream of the log, that Dynamo mode uses.
+/// The ids of the store view and of the log stream that Dynamo mode uses.
 pub const KV_VIEW: u64 = 100;
 pub const KV_STREAM: u64 = 100;
 
-/// The note of a node that has forgotten data.
+/// The marker file of a node that has lost data.
 pub const FORGOTTEN: &str = "forgotten.toml";
 
 const IDENTITY: &str = "node.toml";
@@ -88,9 +89,9 @@ pub enum Start {
 pub struct Store {
     pub wal: Wal,
     pub recovered: Recovered,
-    /// The store of all replicas.
+    /// The store that all replicas share.
     pub shared: shared::Store,
-    /// What `node.toml` says about the cluster.
+    /// The cluster's identity, as recorded in `node.toml`.
     pub identity: Identity,
     pub space: Space,
 }
@@ -137,7 +138,8 @@ fn wal_options(owner: u8) -> wal::Options {
     wal::Options { segment_length: limit(Limit::Segment, length) as u64, ..usual }
 }
 
-/// Checks the small files that a start reads beside the log and the tables. It writes nothing, so the node may be running.
+/// Checks the small files that a start reads in addition to the log and the tables. This writes
+/// nothing, so the node may be running.
 pub fn check_records(config: &Config) -> Result<(), Failure> {
     let directory = Directory(&config.data_dir);
     if !exists(directory.0) {
@@ -149,34 +151,37 @@ pub fn check_records(config: &Config) -> Result<(), Failure> {
     runs::read(directory.0).map(drop)
 }
 
-/// Whether a directory holds the store of a node, finished, or a part of one.
+/// Returns whether a directory has a `node.toml`, which means that it holds a node's store or what
+/// remains of one.
 pub fn exists(data_dir: &Path) -> bool {
     files().exists(&Directory(data_dir).identity())
 }
 
-/// Whether a directory holds a store, its tables alone, or an unfinished repair. A new node must not begin there.
+/// Returns whether a directory holds a store, only its tables, or an unfinished repair. A new node
+/// must not start in such a directory.
 pub fn has_remains(data_dir: &Path) -> bool {
     let directory = Directory(data_dir);
     exists(data_dir) || directory.has_tables() || files().exists(&directory.renewal())
 }
 
-/// What `node.toml` says about the cluster, if it can be read.
+/// Returns the cluster's identity from `node.toml`, if that file can be read.
 pub fn identity(data_dir: &Path) -> Option<Identity> {
     Directory(data_dir).read_marker().ok()?.identity().ok()
 }
 
-/// The id in `node.toml`, if that can be read.
+/// Returns the replica id from `node.toml`, if that file can be read.
 pub fn configured_id(data_dir: &Path) -> Option<u64> {
     Directory(data_dir).read_marker().ok().map(|it| it.id.into())
 }
 
-/// Durably replaces what `node.toml` says about the cluster.
+/// Durably replaces the cluster's identity in `node.toml`.
 pub fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure> {
     let directory = Directory(data_dir);
     directory.write_identity(&directory.read_marker()?.with_identity(identity))
 }
 
-/// Writes a whole file of the data directory, which may be new itself.
+/// Atomically and durably writes a file in the data directory. The parent directory is synced too,
+/// because the data directory itself may be new.
 pub fn write_durably(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
     replace_durably(data_dir, name, text.as_bytes())
 }

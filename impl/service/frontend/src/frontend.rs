@@ -73,7 +73,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The layers that answer clients.
 pub struct Backend {
     pub service: Rc<Service>,
-    /// `None` unless requests are throttled.
+    /// The admission controller, or `None` if admission control is off.
     pub(crate) admission: Option<Rc<Admission>>,
     pub(crate) kv: Kv,
     pub backups: Rc<Backups>,
@@ -82,7 +82,7 @@ pub struct Backend {
     pub settings: Rc<ClusterSettings>,
 }
 
-/// How the API port treats its clients.
+/// The settings of the API port.
 pub struct Settings {
     keys: Rc<Keys>,
     origins: Origins,
@@ -110,7 +110,8 @@ impl Settings {
     }
 }
 
-/// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
+/// Serves clients until `stop` completes. Then waits up to [`DRAIN_MAX`] for the requests in
+/// progress to finish.
 pub async fn run(
     listener: Listener,
     Settings { keys, origins, audit, access_grace, serves_clients, connections, threads, cache }: Settings,

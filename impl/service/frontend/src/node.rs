@@ -37,9 +37,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Starts the replicas and their background tasks. Returns what answers clients, and what must be polled
-/// for as long as the node is to run. `joined` has the id and the peer address of a node that the
-/// configuration's `replicas` do not list.
+/// Starts the replicas and their background tasks. Returns the backend that answers clients, and a
+/// future that must be polled for as long as the node should run. `joined` holds the id and the
+/// peer address of a node that is not listed in `replicas`.
 pub fn start(
     config: &Config,
     tuning: Tuning,
@@ -171,7 +171,7 @@ fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     })
 }
 
-/// How the program ends after this error of its node.
+/// Converts an error of the node to the `Failure` with which the program exits.
 pub fn failure(config: &Config, error: &NodeError) -> Failure {
     if let (NodeError::Recording(_), Some(directory)) = (error, &config.flight_dir) {
         return Failure::Configuration(format!("flight_dir {}: {error}", directory.display()));

@@ -67,7 +67,7 @@ impl Reference {
         findings(|it| it.reference.borrow().clone())
     }
 
-    /// Makes [`unix_ms`] on this thread follow the reference.
+    /// Makes [`unix_ms`] on the calling thread use this reference.
     pub fn adopt(self) {
         findings(|it| it.reference.replace(self));
     }
@@ -124,44 +124,48 @@ fn update(change: impl FnOnce(&mut Timekeeper, Moment)) {
     });
 }
 
-/// The time, in milliseconds since 1970.
+/// Returns the cluster's time, in milliseconds since 1970.
 pub fn unix_ms() -> u64 {
     unix_us() / 1_000
 }
 
-/// The time, in microseconds since 1970.
+/// Returns the cluster's time, in microseconds since 1970.
 pub fn unix_us() -> u64 {
     let (own_us, used) = (own_us(), offsets(|it| it.used.get()));
     let other_ms = used.and_then(|it| other_time_ms(it, since_boot_ms(), own_us / 1_000));
     other_ms.map_or(own_us, |it| it.saturating_mul(1_000))
 }
 
-/// The time that has certainly come. Everything that deletes data for its age goes by it.
+/// Returns the latest time that is certain to have passed, in milliseconds since 1970. All code
+/// that deletes data because of its age uses this time.
 pub fn expiry_ms() -> u64 {
     keeper().expiry_ms(moment())
 }
 
-/// Returns how far the time has jumped ahead, while the cluster doubts that jump, and otherwise 0.
+/// Returns how far the time has jumped ahead if the hold-down period after that jump is still
+/// running, and otherwise 0.
 pub fn doubted_gap_ms() -> u64 {
     keeper().doubted_gap_ms()
 }
 
-/// Whether data that may go at this time may go now.
+/// Returns whether data that expires at `due_ms` may be deleted now.
 pub fn has_expired(due_ms: u64) -> bool {
     may_discard(Ground::Expired { due_ms, expiry_ms: expiry_ms() })
 }
 
-/// The time that most machines show, while the cluster does not follow it yet. Clients probably have that time too.
+/// Returns the time that most machines show, if it differs from the time that the cluster uses.
+/// Clients probably have the machines' time too.
 pub fn unfollowed_ms() -> Option<u64> {
     other_time_ms(offsets(|it| it.shown.get())?, since_boot_ms(), unix_ms())
 }
 
-/// Whether nothing casts doubt on the time, so that a stored time which lies far ahead of it must be wrong.
+/// Returns whether the node has no reason to distrust its time. If so, a stored timestamp that lies
+/// far in the future must be wrong.
 pub fn is_settled() -> bool {
     keeper().is_settled(since_boot_ms())
 }
 
-/// Describes a step of the machines' clocks that the cluster does not follow yet.
+/// Describes a step of the machines' clocks that the cluster has not accepted yet, if there is one.
 pub fn pending_step() -> Option<String> {
     let step_ms = keeper().clock()?.pending_step_ms()?;
     let (seconds, minutes) = (step_ms / 1_000, hold_ms(step_ms) / 60_000);
@@ -170,7 +174,8 @@ pub fn pending_step() -> Option<String> {
     ))
 }
 
-/// Describes a gap in time by which nothing expires yet.
+/// Describes a jump in time whose hold-down period is still running, if there is one. Nothing
+/// expires by the new time until that period ends.
 pub fn doubted_gap() -> Option<String> {
     let (gap_ms, until) = keeper().clock()?.doubted_gap()?;
     let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
@@ -179,13 +184,14 @@ pub fn doubted_gap() -> Option<String> {
     ))
 }
 
-/// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
-/// It is false again during a [`dispute`].
+/// Returns whether the node's time has been checked. This is `false` from startup until the node
+/// has compared its clock or has found that it has no peer to ask, and again during a [`dispute`].
 pub fn is_checked() -> bool {
     !offsets(|it| it.is_unchecked.load(Relaxed))
 }
 
-/// Why the clock is not checked although peers have answered, if that is so.
+/// Describes the disagreement if peers have answered but no majority agrees on the time, so that
+/// the clock counts as unchecked.
 pub fn dispute() -> Option<String> {
     let offsets =
         findings(|it| it.disagreement.borrow().clone()).filter(|_| keeper().is_disputed())?;
@@ -194,7 +200,7 @@ pub fn dispute() -> Option<String> {
     ))
 }
 
-/// What an operator can do about any problem of the clocks.
+/// The advice for the operator that accompanies every clock problem.
 pub const REMEDY: &str = "correct the clocks that are wrong, or run `ringleader clock --accept` on a machine \
                                  whose clock is right";
 
@@ -209,12 +215,13 @@ fn ahead(ms: i64) -> String {
     format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
 }
 
-/// Whether a peer runs a release from before clocks were compared. No feature level separates the two.
+/// Returns whether a peer runs a release that predates clock comparison. The feature level does not
+/// show this, because no level was added for it.
 pub fn has_peer_of_earlier_release() -> bool {
     findings(|it| !it.earlier_peers.borrow().is_empty())
 }
 
-/// Records whether a peer runs such a release.
+/// Records whether a peer runs a release that predates clock comparison.
 pub fn note_release(peer: NodeId, is_earlier: bool) {
     findings(|it| {
         let mut peers = it.earlier_peers.borrow_mut();

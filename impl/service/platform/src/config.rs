@@ -89,19 +89,19 @@ pub enum ErrorWording {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Replica {
-    /// Its replica id.
+    /// The member's replica id.
     pub id: u8,
-    /// Where this node reaches it.
+    /// The address at which this node reaches the member.
     pub address: String,
 }
 
 impl Config {
-    /// Reads a configuration file, and checks what it comes to with these flags.
+    /// Reads a configuration file, applies the flags, and validates the result.
     pub fn load(path: &Path, flags: &Flags) -> Result<Self, Failure> {
         Self::load_optional(Some(path), flags)
     }
 
-    /// The same for a node that may have only flags.
+    /// Loads and validates a configuration like `load`, but the file is optional.
     pub fn load_optional(path: Option<&Path>, flags: &Flags) -> Result<Self, Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
             let source = path.map_or("without a file".into(), Path::to_string_lossy);
@@ -136,7 +136,8 @@ impl Config {
         Ok(config)
     }
 
-    /// What checks signatures, if requests must be signed.
+    /// Loads the credentials and returns a signature verifier, or `None` if no credentials are
+    /// configured.
     pub fn verifier(&self) -> Result<Option<Verifier>, Failure> {
         let Some(path) = &self.credentials else { return Ok(None) };
         let unusable = |error: String| {
@@ -161,7 +162,8 @@ impl Config {
         Ok(Some(secret.to_vec()))
     }
 
-    /// Says so if clients must sign, but the peer port takes any connection.
+    /// Returns a warning if clients must sign their requests but the peer port accepts any
+    /// connection.
     pub fn open_peer_port(&self) -> Option<String> {
         let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
         (is_open && !self.is_open()).then(|| {
@@ -289,7 +291,7 @@ impl Config {
         Ok(())
     }
 
-    /// The members with which the group began.
+    /// Returns the ids of the group's initial members.
     pub fn first_members(&self) -> BTreeSet<u8> {
         let all = || self.replicas.iter().map(|it| it.id).collect();
         self.members.clone().unwrap_or_else(all)
@@ -299,7 +301,7 @@ impl Config {
         self.ttl_delay.unwrap_or(0).saturating_mul(1_000)
     }
 
-    /// When the replica makes checkpoints.
+    /// Returns the tuning parameters that decide when a replica makes checkpoints.
     pub fn tuning(&self) -> Tuning {
         let usual = Tuning::default();
         let checkpoint_bytes = limit(Limit::Checkpoint, self.checkpoint_bytes);
@@ -312,7 +314,7 @@ impl Config {
         }
     }
 
-    /// The replica's part of it.
+    /// Returns the configuration of this node's Raft replica.
     pub fn group(&self) -> group::Config {
         let voters = self.first_members().into_iter().map(ReplicaId).collect();
         let usual = group::Config::new(ReplicaId(self.id), voters);
@@ -348,14 +350,14 @@ impl Config {
         }
     }
 
-    /// Where this node reaches its peers.
+    /// Returns the addresses at which this node reaches its peers.
     pub fn peers(&self) -> BTreeMap<ReplicaId, String> {
         let others = self.replicas.iter().filter(|it| it.id != self.id);
         others.map(|it| (ReplicaId(it.id), it.address.clone())).collect()
     }
 }
 
-/// Whether the text can equal the `Origin` header of a browser, or stands for all of them.
+/// Returns whether the text is `*` or has the form of a browser's `Origin` header.
 pub fn is_origin(text: &str) -> bool {
     let (scheme, host) = text.split_once("://").unwrap_or_default();
     let is_plain = host.chars().all(|it| it.is_ascii_graphic() && !"/*,".contains(it));
@@ -366,7 +368,7 @@ pub fn is_origin(text: &str) -> bool {
 /// fixed capacity.
 const ID_END: u8 = ReplicaSet::IDS;
 
-/// All of figment's complaints in one line.
+/// Formats all of figment's errors as one line.
 pub fn one_line(error: figment::Error) -> String {
     let complaints: Vec<String> = error
         .into_iter()

@@ -107,7 +107,7 @@ impl Injected {
     /// Reads the fault file, applies it, and starts a thread that watches it for changes.
     ///
     /// # Errors
-    /// When it cannot be read, or is none.
+    /// Fails if the file cannot be read or is not a valid fault file.
     pub fn start(path: &Path) -> Result<Arc<Self>, Failure> {
         let unusable =
             |error: String| Failure::Configuration(format!("faults {}: {error}", path.display()));

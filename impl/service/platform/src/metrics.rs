@@ -34,7 +34,8 @@ const BUCKETS: [f64; 16] = [
     5.0, 10.0,
 ];
 
-/// How often what was recorded is summed up: no client may ever ask for it.
+/// How often the recorded samples are folded into the histograms. This cannot wait for a scrape,
+/// because there may never be one.
 pub const SUM_UP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A function that reads the value of a gauge from a replica's status.
@@ -51,10 +52,10 @@ const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_members", "The number of voters in the group.", |it| u64::from(it.voters.size())),
 ];
 
-/// Everything that a node counts.
+/// All the metrics of a node.
 pub struct Metrics {
     pub requests: Requests,
-    /// For each group those of [`READINGS`], in that order.
+    /// For each home group, the gauges of [`READINGS`] in the same order.
     readings: Vec<Vec<Gauge>>,
     usage: RefCell<usage::Usage>,
 }
@@ -69,7 +70,7 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// Counts a request that ended.
+    /// Counts a finished request.
     pub fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
         let mut operations = self.operations.borrow_mut();
         let counted = operations.entry(operation).or_insert_with(|| self.operation(operation));
@@ -83,7 +84,7 @@ impl Requests {
         self.slow_calls.note(operation, took);
     }
 
-    /// Counts a request that ended for each of its tables.
+    /// Counts a finished request once for each of its tables.
     pub fn count_tables(
         &self,
         tables: &[ringleader_item::TableName],
@@ -124,7 +125,7 @@ struct Operation {
 }
 
 impl Metrics {
-    /// For a node that takes part in so many groups.
+    /// Creates the metrics of a node with `groups` home groups.
     pub fn new(groups: usize) -> Self {
         let builder = PrometheusBuilder::new().set_buckets(&BUCKETS).expect("there are buckets");
         let recorder = builder.build_recorder();
@@ -150,7 +151,7 @@ impl Metrics {
         Self { requests, readings, usage: RefCell::default() }
     }
 
-    /// Counts a request that Dynamo mode has served towards the usage of its table.
+    /// Adds a request that Dynamo mode has served to the usage of its table.
     pub fn count_kv(&self, path: &str, is_read: bool) {
         self.usage.borrow_mut().count_kv(path, is_read);
     }
@@ -161,7 +162,8 @@ impl Metrics {
         self.requests.tables.write_metrics(page);
     }
 
-    /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.
+    /// Returns the request metrics and the replica gauges in the Prometheus text format. Only home
+    /// groups have gauges, so a halted partition sets `ringleader_is_halted` for all of them.
     pub fn text(&self, statuses: &[Status], has_halted_partition: bool) -> String {
         for (gauges, status) in self.readings.iter().zip(statuses) {
             for (gauge, (name, _, read)) in gauges.iter().zip(READINGS) {
@@ -177,7 +179,8 @@ impl Metrics {
         self.handle().render()
     }
 
-    /// What sums up; see [`SUM_UP_INTERVAL`].
+    /// Returns the handle that renders the metrics and runs their periodic upkeep. See
+    /// [`SUM_UP_INTERVAL`].
     pub fn handle(&self) -> PrometheusHandle {
         self.requests.recorder.handle()
     }

@@ -67,8 +67,9 @@ impl From<PeerService> for u8 {
     }
 }
 
-/// Whether a connected peer runs a release from before feature level 4, which may lack the services for clocks, health
-/// and recovery. A refused call does not show that, because a busy or starting peer refuses calls too.
+/// Returns whether a connected peer runs a release from before feature level 4, which may lack the
+/// services for clocks, health and recovery. A refused call is not enough to tell, because a busy
+/// or starting peer refuses calls too.
 pub fn has_few_services(node: &Node<NodeState>, peer: NodeId) -> bool {
     node.supported_levels().iter().any(|&(id, level)| id == peer && level < FeatureLevel::FOURTH)
 }

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 /// The pool of workers that belongs to one thread.
 #[derive(Clone)]
 pub struct Workers {
-    /// Bounds their number, and with it the memory that their work takes.
+    /// Limits the number of concurrent workers, and therefore the memory that their jobs take.
     turns: Arc<Semaphore>,
     runtime: Handle,
 }
@@ -41,7 +41,8 @@ impl Workers {
         }
     }
 
-    /// Leaves this thread's longest work to them, so that its memory does not grow with the number of threads.
+    /// Makes the calling thread send its largest jobs to these workers. The memory for such jobs
+    /// then does not grow with the number of threads.
     pub fn adopt(self) {
         with_variable(&POOLS, |it| it.adopted.replace(Some(self)));
     }
@@ -52,12 +53,13 @@ impl Workers {
     }
 }
 
-/// Whether work on so many bytes stays on its thread.
+/// Returns whether a job on `bytes` bytes runs on the calling thread.
 pub fn is_inline(bytes: usize) -> bool {
     bytes <= limit(Limit::Inline, INLINE_BYTES_MAX)
 }
 
-/// Does work on about `bytes` bytes: at once if they are few, and otherwise on another thread.
+/// Runs a job that processes about `bytes` bytes. A small job runs inline, and a large one on a
+/// worker thread.
 pub async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
     if is_inline(bytes) {
         return work();

@@ -111,7 +111,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Starts the peer services and the tasks of admission control. `None` if the mode is off.
+    /// Starts the peer services and the tasks of admission control. Returns `None` if admission
+    /// control is off.
     pub fn start(config: &Config, service: &Rc<Service>) -> Option<Rc<Self>> {
         let (mode, now) = (config.admission.generation()?, Tick(0));
         let (settings, node) = (&config.admission_settings, &service.node);

@@ -131,7 +131,7 @@ fn unavailable(cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, format!("{cause}"))
 }
 
-/// A node's or a router's part in backups.
+/// The backup service of one node or router.
 pub struct Backups {
     service: Rc<Service>,
     admission: Option<Rc<Admission>>,
@@ -152,7 +152,7 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// The part of a stand-alone router, which only forwards.
+    /// Returns the backup service of a stand-alone router, which only forwards requests.
     pub fn forwarding(
         config: &Config,
         service: &Rc<Service>,
@@ -174,7 +174,7 @@ impl Backups {
         }
     }
 
-    /// Starts the part of a node. An archive that cannot be reached does not keep it from starting.
+    /// Starts the backup service of a node. The node starts even if the archive is unreachable.
     pub fn start(
         config: &Config,
         service: &Rc<Service>,
@@ -205,7 +205,8 @@ impl Backups {
         Ok((config.archive_location()?.map(|it| Archive::open(&it, &s3)).transpose()?, buckets))
     }
 
-    /// Whether this node archives a table or runs a job, or cannot tell yet.
+    /// Returns whether the coordinator is archiving a table or running a job. Also returns true if
+    /// this node is not the coordinator yet, and so cannot tell.
     pub fn has_work(&self) -> bool {
         self.coordinator.borrow().upgrade().is_none_or(|it| {
             let documents = it.ledger.documents();

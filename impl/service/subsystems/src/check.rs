@@ -43,7 +43,8 @@ struct Checker {
     deferred: RefCell<BTreeSet<TableName>>,
 }
 
-/// Lets a node answer for its replicas, and run checks whenever it leads the control group.
+/// Starts the node's check service. It answers requests about the node's replicas, and runs checks
+/// whenever the node leads the control group.
 pub fn start(service: &Rc<Service>, global: &Rc<Global>, backups: &Rc<Backups>) {
     let checker = Rc::new(Checker {
         service: Rc::clone(service),
@@ -67,7 +68,8 @@ pub async fn begin(service: &Service, table: Option<TableName>) -> Result<Progre
     ask_leader(service, &Request::Begin(table)).await
 }
 
-/// Describes the last check that an operator has asked the present control leader for.
+/// Returns the progress of the last check that an operator has requested from the current control
+/// leader.
 pub async fn progress(service: &Service) -> Result<Progress, ApiError> {
     ask_leader(service, &Request::Progress).await
 }

@@ -52,7 +52,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A node's or a router's part in global tables.
+/// The global tables service of one node or router.
 pub struct Global {
     service: Rc<Service>,
     settings: Rc<ClusterSettings>,

@@ -106,12 +106,13 @@ impl Monitor {
         self.has_admission.set(Some(is_on));
     }
 
-    /// From now on the node is not ready, and other nodes count it as stopped.
+    /// Marks the node as stopping. From then on it is not ready, and other nodes count it as
+    /// stopped.
     pub fn begin_stop(&self) {
         self.is_stopping.set(true);
     }
 
-    /// A survey that began after this call. Concurrent callers share one.
+    /// Returns a survey that began after this call did. Concurrent callers share one survey.
     pub async fn survey(&self) -> Rc<Survey> {
         let earlier = self.begun.get();
         let mut requested = self.requested.lock().await;

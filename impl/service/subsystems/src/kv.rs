@@ -46,7 +46,7 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// For a router, which passes every call to a node.
+    /// Returns the API of a router, which forwards every call to a node.
     pub fn forwarding(node: &Node, registry: &Registry) -> Self {
         Self {
             node: node.clone(),

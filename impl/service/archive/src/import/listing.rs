@@ -34,7 +34,7 @@ impl Listing {
         Ok(Self { files: files(bucket, (prefix, objects), format).await?, versions })
     }
 
-    /// Returns `None` if there are no files.
+    /// Returns the fingerprint of the whole listing, or `None` if there are no files.
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         self.fingerprint_of_first(self.files.len())
     }

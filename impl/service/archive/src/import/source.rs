@@ -26,7 +26,7 @@ pub(super) const UNCHECKED: &str = "copy the export again, or to import the data
 pub struct File {
     pub name: String,
     pub size: u64,
-    /// What its export says about it.
+    /// The file's entry in the manifest, if the file belongs to an export.
     pub(super) listed: Option<Listed>,
 }
 

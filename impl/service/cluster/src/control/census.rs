@@ -17,9 +17,10 @@ pub struct Evidence {
     pub prober: NodeId,
     /// The nodes that answered and whose disks do not hang, with the ids of their stores. An id is 0 if it is unknown.
     pub answered: BTreeMap<NodeId, u64>,
-    /// Their replicas that lack committed entries, or that their leaders cannot reach.
+    /// The replicas on those nodes that lack committed entries, or that their leaders cannot reach.
     pub lagging: BTreeSet<(NodeId, GroupId)>,
-    /// The nodes whose disks are full. The set travels beside the other fields, whose wire form cannot grow.
+    /// The nodes whose disks are full. This set is sent separately, because no field can be added
+    /// to the wire format of this struct.
     #[serde(skip)]
     pub full: BTreeSet<NodeId>,
 }
@@ -44,7 +45,7 @@ impl Groups {
         }
     }
 
-    /// A sentence that ends with these groups, unless there are none.
+    /// Returns `beginning` followed by the list of these groups, or `None` if there are no groups.
     pub fn after(&self, beginning: &str) -> Option<String> {
         (self.count > 0).then(|| format!("{beginning} {self}"))
     }
@@ -83,9 +84,9 @@ pub struct NodeCensus {
 /// A summary of how much more failure the groups can tolerate.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Outlook {
-    /// How many further nodes every group can lose, and still take writes.
+    /// The number of further nodes that can fail while every group still accepts writes.
     pub survives: usize,
-    /// The groups that refuse writes, because too few of their members have room.
+    /// The groups that refuse writes because too few of their members have free disk space.
     pub without_room: Groups,
     /// The setting `copies` and the number of nodes, if there are fewer nodes than copies.
     pub lacks_nodes: Option<(usize, usize)>,
@@ -100,10 +101,11 @@ pub struct Census {
     pub short: Groups,
     /// The groups that the prober must wait for if its store is new.
     pub awaited: Groups,
-    /// Which of the home groups and the control group are available.
+    /// The available groups among the home groups and the control group.
     pub available: BTreeSet<GroupId>,
     pub nodes: BTreeMap<NodeId, NodeCensus>,
-    /// `None` from a leader of an earlier release. It travels beside the other fields.
+    /// The outlook, or `None` if the leader runs an earlier release. It is sent separately from the
+    /// other fields.
     #[serde(skip)]
     pub outlook: Option<Outlook>,
 }
@@ -142,7 +144,8 @@ impl Census {
         census
     }
 
-    /// Counts a group that should have `wanted` storage replicas, even if the cluster has fewer nodes.
+    /// Adds a group to the census. The group is short of copies if it has fewer than `wanted`
+    /// storage replicas, even if the cluster has fewer nodes than that.
     pub fn add(
         &mut self,
         (mut group, wanted): (GroupHealth, usize),
@@ -212,7 +215,7 @@ fn needs_room_of(group: &GroupHealth, node: NodeId, full: &BTreeSet<NodeId>) -> 
     !full.is_empty() && takes_writes_without(None) && !takes_writes_without(Some(node))
 }
 
-/// Whether a node is meant to hold data.
+/// Returns whether a node is meant to hold data.
 pub fn takes_storage(node: &NodeRecord) -> bool {
     node.state == NodeState::Active && node.info.weight > 0
 }

@@ -58,20 +58,22 @@ pub struct Finding {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Checked {
-    /// Indexes and regions have been compared since this era began, and since this cold start.
+    /// The era and the cold start that the last comparison of indexes and regions covers. The
+    /// comparison was made after both began.
     pub covers: (Era, u64),
-    /// When the last check of everything ended, in milliseconds since 1970.
+    /// When the last full check ended, in milliseconds since 1970.
     pub finished_ms: u64,
     pub findings: Vec<Finding>,
 }
 
 impl Registry {
-    /// The cluster's era, as far as the cache knows.
+    /// Returns the cluster's era according to the cache.
     pub fn era(&self) -> Era {
         Era::of(self.revision())
     }
 
-    /// Whether every node takes part in noticing rollbacks, and can compare and mend data.
+    /// Returns whether the feature level guarantees that every node detects rollbacks, and can
+    /// compare and repair data.
     pub fn has_history(&self) -> bool {
         self.node().cluster().identity().level >= FeatureLevel::SIXTH
     }
@@ -80,23 +82,27 @@ impl Registry {
         self.value(CHECKED).and_then(|it| serde_json::from_slice(&it.1).ok()).unwrap_or_default()
     }
 
-    /// What [`Checked::covers`] should be.
+    /// Returns the current era and cold start, which [`Checked::covers`] equals when the checks are
+    /// up to date.
     pub fn to_be_covered(&self) -> (Era, u64) {
         (self.era(), self.recorded().history.cold_start)
     }
 
-    /// Whether indexes and regions have not been compared since the last rollback or stop of all nodes.
+    /// Returns whether indexes and regions still have to be compared after the last rollback, or
+    /// after the last time that all nodes were stopped.
     pub fn may_have_gone_back(&self) -> bool {
         self.checked().covers != self.to_be_covered()
     }
 
-    /// Whether the cluster has gone back, and its indexes and regions have not been rebuilt yet.
+    /// Returns whether the cluster has been rolled back and its indexes and regions have not been
+    /// rebuilt yet.
     pub fn is_rebuilding(&self) -> bool {
         self.has_history() && self.checked().covers.0 < self.era()
     }
 
-    /// Has the control plane judge another cluster's mark of this one, and returns a mark of the present moment.
-    /// The cache is up to date afterwards.
+    /// Asks the control plane to check `mark`, another cluster's record of this cluster's history,
+    /// for evidence of a rollback. Returns a mark of the current state. On success, the cache is up
+    /// to date.
     pub async fn vouch(&self, mark: Option<Mark>) -> Option<Mark> {
         let Response::Vouched(now) = self.ask(&Request::Vouch(mark), ASK_TIMEOUT).await? else {
             return None;
@@ -104,7 +110,8 @@ impl Registry {
         self.refresh().await.then_some(now)
     }
 
-    /// Ends an era in which something has gone back. Returns whether a later era has begun.
+    /// Asks the control plane to end an era in which a rollback was detected. Returns whether a
+    /// later era has begun.
     pub async fn end_era(&self, era: Era) -> bool {
         self.has_history()
             && matches!(self.ask(&Request::EndEra(era), ASK_TIMEOUT).await, Some(Response::Done))

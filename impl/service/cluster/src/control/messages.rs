@@ -80,7 +80,8 @@ pub enum Request {
 /// The leader's answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {
-    /// The request had no effect. This node may lead.
+    /// The receiver is not the leader, and the request had no effect. The id, if present, is a hint
+    /// at the leader.
     NotLeader(Option<NodeId>),
     /// The outcome is unknown: the leader lost its leadership while it was committing the request,
     /// or did not understand it.
@@ -115,7 +116,8 @@ pub enum Response {
     Outlook(Box<Census>, Outlook),
 }
 
-/// The wire form. One that would be too long is empty, which no receiver understands.
+/// Encodes a message. A message that would be too long is logged and encoded as empty bytes, which
+/// every receiver rejects.
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
     let encoded = codec::encode(message, COMMAND_LENGTH_MAX);
     encoded

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// The key of the record in which the store keeps the cache.
 const RECORD: &[u8] = b"coverview";
 
-/// How long a request looks for a leader: several elections.
+/// How long a request searches for the leader. This is long enough for several elections.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SEARCH_DELAY: Duration = Duration::from_millis(50);
@@ -68,7 +68,8 @@ fn recorded_in(overview: &Overview) -> Recorded {
 }
 
 impl Registry {
-    /// The registry of a node or router. `presumed` stands in for nodes of which it has no record.
+    /// Creates the registry of a node or router. The records in `presumed` are used for nodes that
+    /// the control plane has not reported.
     pub fn new(node: Node, presumed: Vec<NodeRecord>) -> Self {
         let stored = node.store().and_then(|it| it.record(RECORD));
         let overview: Overview = stored.and_then(|it| decode(&it)).unwrap_or_default();
@@ -91,7 +92,7 @@ impl Registry {
         &self.0.node
     }
 
-    /// Every node, in the order of their ids.
+    /// Returns every node, in the order of their ids.
     pub fn nodes(&self) -> Vec<NodeRecord> {
         let mut nodes = self.0.overview.borrow().nodes.clone();
         for node in &self.0.presumed {
@@ -108,12 +109,13 @@ impl Registry {
         active.filter(|it| it.info.weight > 0 && self.0.node.is_reachable(it.id)).count()
     }
 
-    /// The record of a home group or of the control group.
+    /// Returns the record of a home group or of the control group.
     pub fn group(&self, group: GroupId) -> Option<GroupRecord> {
         self.0.overview.borrow().groups.get(&group).cloned()
     }
 
-    /// The nodes with a storage replica of a home group or of the control group, if they are known.
+    /// Returns the nodes with a storage replica of a home group or of the control group, if they
+    /// are known.
     pub fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
         self.0
             .overview
@@ -124,7 +126,8 @@ impl Registry {
             .unwrap_or_default()
     }
 
-    /// The revision of the cache. It is 0 until the control plane has answered once.
+    /// Subscribes to the revision of the cache. The revision is 0 until the control plane has
+    /// answered once.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.revision.subscribe()
     }
@@ -133,7 +136,7 @@ impl Registry {
         *self.0.revision.borrow()
     }
 
-    /// The history of the cluster.
+    /// Returns the cached history of the cluster.
     pub fn recorded(&self) -> Ref<'_, Recorded> {
         self.0.recorded.borrow()
     }
@@ -148,7 +151,7 @@ impl Registry {
         self.0.updated.get()
     }
 
-    /// The control leader that has answered last.
+    /// Returns the node that most recently answered as the control leader.
     pub fn leader(&self) -> Option<NodeId> {
         self.0.leader.get()
     }
@@ -158,14 +161,14 @@ impl Registry {
         self.0.overview.borrow().clone()
     }
 
-    /// The version and the content of a value.
+    /// Returns the version and the content of a value.
     pub fn value(&self, key: &str) -> Option<(u64, Vec<u8>)> {
         let overview = self.0.overview.borrow();
         let value = overview.values.get(key)?;
         Some((value.version, value.bytes.clone()?))
     }
 
-    /// The version of a value, or 0 if it is absent.
+    /// Returns the version of a value, or 0 if the value is absent.
     pub fn version(&self, key: &str) -> u64 {
         self.0
             .overview
@@ -176,8 +179,8 @@ impl Registry {
             .map_or(0, |it| it.version)
     }
 
-    /// Brings the cache up to date with everything that was committed before. Returns false if the control
-    /// plane does not answer.
+    /// Updates the cache with everything that was committed before this call. Returns `false` if
+    /// the control plane does not answer.
     pub async fn refresh(&self) -> bool {
         let answer = self.ask(&Request::Refresh { known: self.revision() }, ASK_TIMEOUT).await;
         let Some(Response::Changes(changes)) = answer else { return false };
@@ -185,8 +188,9 @@ impl Registry {
         true
     }
 
-    /// Writes or deletes a value that has the expected version, which is 0 for an absent one. Returns its
-    /// new version. After a success or a conflict the cache has the current value.
+    /// Writes or deletes a value if its version is `expected`, and returns the new version. An
+    /// absent value has version 0. After a success or a conflict, the cache holds the current
+    /// value.
     pub async fn put(
         &self,
         key: &str,
@@ -231,7 +235,7 @@ impl Registry {
         self.0.revision.send_replace(revision);
     }
 
-    /// Gives a new store this cache.
+    /// Writes the cache to `store`, which may be a new store that a repair is building.
     pub fn copy_to(&self, store: &ringleader_storage::store::Store) {
         store.set_record(RECORD, Some(&encode(&*self.0.overview.borrow())));
     }
@@ -263,8 +267,8 @@ impl Registry {
         }
     }
 
-    /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
-    /// seen is not sent again.
+    /// Finds the control leader, sends it a request and returns its response, or `None` if none
+    /// arrives within `wait`. A request that a leader may have received is never sent again.
     pub async fn ask(&self, request: &Request, wait: Duration) -> Option<Response> {
         let (request, deadline) =
             (self.marked(request), Instant::now() + ringleader_platform::system::paced(wait));
@@ -302,7 +306,8 @@ impl Registry {
         }
     }
 
-    /// Returns all partitions, from a request that every control leader understands. Each page may take `wait`.
+    /// Returns all partitions, using a request that control leaders of every release understand.
+    /// `wait` is the timeout for each page.
     pub async fn partitions(
         &self,
         wait: Duration,

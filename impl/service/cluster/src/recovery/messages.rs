@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
     pub lost: BTreeSet<NodeId>,
-    /// Whether a group without a survivor may start again empty.
+    /// Whether a group without a survivor may be recreated empty.
     pub create_empty: bool,
 }
 
@@ -35,9 +35,9 @@ pub enum Stage {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Progress {
     pub state: Stage,
-    /// The present step, or why the recovery has failed.
+    /// A description of the current step, or the reason why the recovery has failed.
     pub detail: String,
-    /// What was given up beyond the latest writes.
+    /// Descriptions of the data that was lost in addition to the latest writes.
     pub notes: BTreeSet<String>,
 }
 

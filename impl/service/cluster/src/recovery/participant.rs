@@ -59,7 +59,8 @@ struct Participant {
     outdated: RefCell<Option<Notice>>,
 }
 
-/// Restores the fence of a node or a stand-alone router. Call it before the node's driver runs.
+/// Starts the participant on a node or a stand-alone router, and restores the stored fence. Call
+/// this before the node's driver runs.
 pub fn start(registry: &Registry, router: &Router, config: &Config, notices: &Notices) {
     let node = registry.node();
     let is_outdated = node.store().is_some() && files().exists(&config.data_dir.join(aside::KEPT));

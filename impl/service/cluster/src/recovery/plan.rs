@@ -21,34 +21,37 @@ pub struct Plan {
     /// How many groups still have their majority.
     pub intact_groups: usize,
     pub forced_groups: Vec<ForcedGroup>,
-    /// Whether the control group has no survivor. The other groups and the nodes' caches replace its state.
+    /// Whether the control group has no survivor. Its state is then rebuilt from the other groups
+    /// and the nodes' caches.
     pub rebuilds_control: bool,
-    /// What no surviving storage replica holds.
+    /// Descriptions of the data that no surviving storage replica holds.
     pub no_survivor: Vec<String>,
-    /// The tables that an outdated survivor still holds, although another knows of their deletion.
+    /// The tables that an outdated survivor still holds, although another survivor knows that they
+    /// were deleted.
     pub deleted_tables: BTreeSet<String>,
-    /// The tables that are kept under another name: each new name, with the old one.
+    /// The tables that are kept under another name, as a map from the new name to the old one.
     #[serde(default)]
     pub set_aside_tables: BTreeMap<String, String>,
-    /// The tables whose global indexes may disagree with them afterwards.
+    /// The tables whose global indexes may be inconsistent after the recovery.
     pub indexed_tables: BTreeSet<String>,
     /// The nodes whose outdated stores an operator has kept. Each of their groups may have lost entries.
     #[serde(default)]
     pub outdated_nodes: BTreeSet<NodeId>,
-    /// The stores that survivors have set aside, which may hold what no replica does.
+    /// The stores that survivors have set aside. They may hold data that no replica has.
     #[serde(default)]
     pub set_aside: Vec<(NodeId, String)>,
     /// Whether the cluster has an archive, which may hold lost writes.
     #[serde(default)]
     pub has_archive: bool,
-    /// Whether it has other regions, which may hold lost writes of global tables.
+    /// Whether the cluster has other regions, which may hold lost writes of global tables.
     #[serde(default)]
     pub has_regions: bool,
-    /// Whether it rebuilds its indexes and global tables by itself, which needs feature level 6.
+    /// Whether the cluster rebuilds its indexes and global tables automatically, which needs
+    /// feature level 6.
     #[serde(default)]
     pub rebuilds_itself: bool,
-    /// The partitions that the control plane lists, but that have neither a survivor nor a key: a rollback has undone
-    /// their split, or their table was deleted.
+    /// The partitions that the control plane lists but that have no survivor and own no keys.
+    /// Either a rollback has undone their split, or their table was deleted.
     #[serde(default)]
     pub stale_partitions: Vec<GroupId>,
 }
@@ -58,7 +61,7 @@ pub struct Plan {
 pub struct ForcedGroup {
     pub group: GroupId,
     pub node: NodeId,
-    /// The last entry of that replica's log. Any later one is lost.
+    /// The index of the last entry in that replica's log. All later entries are lost.
     pub last_entry: u64,
     pub voters: usize,
     pub voters_left: usize,
@@ -151,7 +154,8 @@ impl Plan {
             || !self.no_survivor.is_empty()
     }
 
-    /// Refuses to give up data without the operator's consent.
+    /// Fails if the recovery would have to recreate a group empty and the operator has not allowed
+    /// that.
     pub fn check(&self, create_empty: bool) -> Result<(), String> {
         self.no_survivor
             .first()

@@ -18,12 +18,13 @@ use tokio::time::sleep;
 /// The minimum time between the end of one lookup of a table and the start of the next.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The routes of a table, with `None`, and of its global indexes. Any may be missing or stale.
+/// The routes of a table and of its global indexes. Each route comes with the name of its index, or
+/// `None` for the table itself. Any route may be missing or stale.
 pub type Routes = Rc<[(Option<String>, Route)]>;
 
-/// What the router asks of the control plane.
+/// The router's interface to the control plane.
 pub trait Directory {
-    /// The partitions of a table; none if the control plane does not answer.
+    /// Returns the partitions of a table. The result is empty if the control plane does not answer.
     fn routes(&self, table: TableId) -> LocalBoxFuture<Routes>;
 
     /// Returns the nodes that were last reported to have a storage replica of a home group.
@@ -42,7 +43,7 @@ impl Directory for crate::control::Directory {
 }
 
 impl Router {
-    /// Lets the router ask the control plane.
+    /// Sets the directory through which the router asks the control plane.
     pub fn set_directory(&self, directory: impl Directory + 'static) {
         self.0.directory.replace(Some(Box::new(directory)));
     }

@@ -69,7 +69,7 @@ impl Encoder {
         Self { now_unix_ms, ..self }
     }
 
-    /// The log entry of an operation, in the version that the cluster's feature level allows.
+    /// Encodes an operation as a log entry, in the version that the cluster's feature level allows.
     pub fn command(self, mut operation: Operation) -> Result<Command, ApiError> {
         if let Operation::CreateTable(table) = &mut operation {
             table.1.generation =
@@ -150,7 +150,7 @@ fn too_long(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::Validation, message)
 }
 
-/// A part of a request in its wire form.
+/// Encodes a part of a request in the wire format.
 pub fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
     ringleader_wire::codec::encode(value, COMMAND_LENGTH_MAX).map_err(too_long)
 }
@@ -164,7 +164,7 @@ pub(crate) fn answer(bytes: &Command) -> Result<Answer, ApiError> {
     })
 }
 
-/// What a read found, which may be a rejection or a redirect.
+/// Decodes the result of a read. The result may be a rejection or a redirect.
 pub fn found(bytes: &Command) -> Result<Found, ApiError> {
     positioned(bytes).map(|it| it.0)
 }

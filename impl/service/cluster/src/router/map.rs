@@ -23,7 +23,8 @@ fn report(from: GroupId, redirect: Redirect) -> Report<TableName, IndexName, Rc<
 }
 
 impl Router {
-    /// The group that owns a target, as far as the cache knows. A local index is in its table's partitions.
+    /// Returns the group that owns a target, according to the cache. A local index is stored in its
+    /// table's partitions.
     pub fn group_of(&self, target: &Target<'_>) -> GroupId {
         let cached = self.0.maps.borrow().table(target.table).and_then(|map| {
             let global = &map.schema.description.definition.global_indexes;
@@ -33,12 +34,14 @@ impl Router {
         cached.unwrap_or_else(|| self.home(target.table))
     }
 
-    /// The schema of a table that the cache knows to be partitioned. It may be stale.
+    /// Returns the cached schema of a table, if the cache knows that the table is partitioned. The
+    /// schema may be stale.
     pub fn cached_schema(&self, table: &TableName) -> Option<Rc<Schema>> {
         self.0.maps.borrow().table(table).map(|map| Rc::clone(&map.schema))
     }
 
-    /// The ranges of a table or a global index and their groups, as far as the cache knows.
+    /// Returns the key ranges of a table or a global index, and the group that owns each, according
+    /// to the cache.
     pub fn cached_partitions(
         &self,
         table: &TableName,

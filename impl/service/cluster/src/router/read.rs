@@ -26,7 +26,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(1);
 /// The writes that a read is guaranteed to see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// Every write that was acknowledged before it.
+    /// The read sees every write that was acknowledged before it began.
     Strong,
     /// The read sees some prefix of the writes.
     Eventual,
@@ -80,8 +80,10 @@ impl Router {
         }
     }
 
-    /// Reads from one group. `None` if the map was stale: the caller waits by [`Retries::redirected`] and
-    /// routes again. A rejection is an error.
+    /// Reads from one group. A rejection is returned as an error.
+    ///
+    /// Returns `None` if the map was stale. The caller must then wait with [`Retries::redirected`]
+    /// and route the read again.
     pub async fn read_in(
         &self,
         group: GroupId,

@@ -40,12 +40,13 @@ async fn pause(delay: Option<Duration>) -> bool {
 pub struct Retries(Backoff, Stopwatch);
 
 impl Retries {
-    /// Waits before the next attempt. False if there is to be none.
+    /// Waits before the next attempt. Returns `false` if the request should give up.
     pub async fn wait(&mut self) -> bool {
         pause(self.0.next(self.1.read())).await
     }
 
-    /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.
+    /// Waits before retrying after a redirect, and fails if the request should give up. There is no
+    /// delay if the map has changed since the last attempt.
     pub async fn redirected(&mut self, router: &Router) -> Result<(), ApiError> {
         let delay = router.with_maps(|maps| self.0.redirected(maps, || self.1.read()));
         let message = "no partition that owns the key was found";
@@ -72,8 +73,8 @@ pub(super) fn miss_of(because: RefusedBecause) -> Miss {
 }
 
 impl Router {
-    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router, and so
-    /// does a shard iterator.
+    /// Waits until the node has compared its clock with a peer's. The clock must be checked because
+    /// commands and shard iterators carry the router's time.
     pub async fn await_clock(&self) -> Result<(), ApiError> {
         let mut retries = Retries::default();
         while !clock::is_checked() {

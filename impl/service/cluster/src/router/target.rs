@@ -26,7 +26,7 @@ pub enum Key<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// A key of a table, not of an index.
+    /// Creates a target for a key of the table itself, rather than of an index.
     pub fn new(table: &'a TableName, key: Key<'a>) -> Self {
         Self { table, index: None, key }
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 /// marked as untracked in the session token.
 const LOCATE_MAX: Duration = Duration::from_millis(500);
 
-/// The token of one request, and what the request has seen.
+/// The session token that a request has sent, and the positions that the request has seen since.
 pub struct Tracker {
     sent: SessionToken,
     seen: RefCell<SessionToken>,
@@ -30,7 +30,8 @@ pub struct Tracker {
 /// An item that a request names.
 pub struct NamedItem {
     pub table: TableName,
-    /// The table that had the name when the request began, and the key. `None` if the request does not fit it.
+    /// The id of the table that had this name when the request began, and the item's key. `None` if
+    /// the request does not match that table's schema.
     pub key: Option<(TableId, ringleader_item::Key)>,
 }
 
@@ -39,17 +40,20 @@ impl Tracker {
         Rc::new(Self { sent, seen: RefCell::default() })
     }
 
-    /// One whose reads all go to leaders.
+    /// Returns a tracker that sends all reads to the leaders.
     pub fn at_leaders() -> Rc<Self> {
         Self::new(SessionToken::UNTRACKED)
     }
 
-    /// Whether the request may return what was read at this position, however long ago.
+    /// Returns whether the request may return data that was read at this position, however long
+    /// ago.
     pub fn allows(&self, position: Option<Position>) -> bool {
         position.is_some_and(|it| self.sent.allows(&it))
     }
 
-    /// Notes a state of a table that is allowed, or that a leader has reported during the request.
+    /// Records that the request has seen a table at `position`. The position must be one that the
+    /// token allows, or one that a leader has reported during the request. `None` marks the table
+    /// as untracked.
     pub fn see(&self, table: &TableName, position: Option<Position>) {
         self.see_all(
             &position.map_or_else(|| SessionToken::untracking(name_hash(table)), Into::into),
@@ -64,7 +68,7 @@ impl Tracker {
         self.seen.borrow().clone()
     }
 
-    /// The token for the answer.
+    /// Returns the session token for the response.
     pub fn token(&self) -> SessionToken {
         let mut token = self.sent.clone();
         token.advance(&self.seen.borrow(), POSITIONS_MAX);
@@ -91,7 +95,7 @@ pub(super) fn has_items(found: &Found) -> bool {
 }
 
 impl Router {
-    /// The same router, whose reads of items go by a tracker.
+    /// Returns a clone of this router whose item reads obey and update `tracker`.
     pub fn tracking(&self, tracker: &Rc<Tracker>) -> Self {
         Self(Rc::clone(&self.0), Some(Rc::clone(tracker)))
     }
@@ -124,8 +128,9 @@ impl Router {
         Ok(found)
     }
 
-    /// Notes the leaders' positions for the items of a write or a transaction that has just ended. Its own answer has
-    /// none, so that requests without a token pay nothing.
+    /// Records the leaders' positions for the items of a write or a transaction that has just
+    /// finished. This takes an extra read, because a write's own answer carries no position. That
+    /// way, requests without a session token pay nothing.
     pub async fn locate(&self, tracker: &Rc<Tracker>, items: &[NamedItem]) {
         let mut groups: BTreeMap<GroupId, BTreeMap<TableName, Vec<_>>> = BTreeMap::new();
         for NamedItem { table, key } in items {

@@ -55,8 +55,8 @@ impl Router {
         }
     }
 
-    /// The groups that hold a table or one of its global indexes, with what each holds: the home group
-    /// alone if nothing was detached. Fills the cache on the way.
+    /// Returns the groups that hold a table or one of its global indexes, each with its partition.
+    /// If nothing was detached, that is only the home group. The walk also fills the cache.
     pub async fn partitions(
         &self,
         table: &TableName,
@@ -153,8 +153,8 @@ impl Router {
         }
     }
 
-    /// Returns a partition that has deleted a table or a global index which its home group still has. Only a rollback
-    /// of the home group leaves such a partition.
+    /// Looks for a partition that has deleted a table or a global index that its home group still
+    /// has. Only a rollback of the home group can leave such a partition.
     pub async fn deleted_partition(
         &self,
         table: &TableName,
@@ -226,8 +226,9 @@ impl Router {
         }
     }
 
-    /// Sends the unconfirmed schema changes of a home group to the partitions, and confirms them: those of
-    /// one table, or all. Any router may do this, at any time.
+    /// Sends a home group's unconfirmed schema changes to the partitions, and then confirms them.
+    /// This covers one table, or all tables if `table` is `None`. Any router may do this at any
+    /// time.
     pub async fn propagate_schemas(
         &self,
         home: GroupId,

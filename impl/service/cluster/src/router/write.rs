@@ -25,7 +25,7 @@ use ringleader_wire::Command;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// A command on its way to a group.
+/// An encoded command, together with the session and the link through which it is sent.
 pub struct Sent {
     guard: SessionGuard,
     pub entry: Command,
@@ -38,7 +38,7 @@ impl Sent {
     }
 }
 
-/// What the first outcome of a command means.
+/// The interpretation of a command's first outcome.
 pub enum Settled {
     Done(Result<Answer, ApiError>),
     /// The outcome is not final, and must be passed to [`Router::finish_item`].
@@ -69,7 +69,8 @@ impl Router {
         }
     }
 
-    /// The answer, if an outcome is short and final.
+    /// Turns an outcome into the final answer, if it is short and needs neither a retry nor further
+    /// work.
     pub fn settle(&self, outcome: Outcome) -> Settled {
         if let Outcome::Done(bytes) = &outcome
             && bytes.len() <= ringleader_platform::limits::INLINE_BYTES_MAX
@@ -117,8 +118,10 @@ impl Router {
         }
     }
 
-    /// Applies an operation in one group. `None` if it had no effect because the map was stale: the caller
-    /// waits by [`Retries::redirected`] and routes again. A rejection is an error.
+    /// Applies an operation in one group. A rejection is returned as an error.
+    ///
+    /// Returns `None` if the operation had no effect because the map was stale. The caller must
+    /// then wait with [`Retries::redirected`] and route the operation again.
     pub async fn write_in(
         &self,
         group: GroupId,

@@ -10,7 +10,8 @@ impl Service {
     /// Returns the size beyond which one group's backlog is dropped, so that clients can continue
     /// to write.
     ///
-    /// It is half of the free space. However many groups have a backlog, they therefore leave some for the tables.
+    /// The limit is half of the remaining free space. Some space is therefore left for the tables,
+    /// however many groups have a backlog.
     pub fn backlog_room(&self) -> u64 {
         let node = &self.node;
         let Some(disk) = node.disk_report() else { return u64::MAX };
@@ -19,7 +20,7 @@ impl Service {
         (free_bytes / 2).max(ROOM_BYTES_MIN)
     }
 
-    /// Whether every node knows the commands of feature level 7.
+    /// Returns whether every node understands the commands of feature level 7.
     pub fn has_level_7(&self) -> bool {
         self.node.cluster().identity().level >= ringleader_wire::cluster::FeatureLevel::SEVENTH
     }

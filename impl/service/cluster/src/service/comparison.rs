@@ -17,22 +17,24 @@ use tokio::time::{Instant, sleep};
 /// The maximum number of differences that one comparison reports as examples.
 const EXAMPLES_MAX: usize = 10;
 
-/// No group answers for more keys at once.
+/// The maximum number of keys for which a group answers in one read.
 pub const KEYS_MAX: usize = 32;
 
 /// The longest pause after one page.
 const REST_MAX: Duration = Duration::from_secs(1);
 
-/// How often a comparison looks whether the writes on their way have arrived.
+/// How often a comparison checks whether the writes in flight have arrived.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub fn unavailable(cause: impl std::fmt::Display) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, cause.to_string())
 }
 
-/// Bounds the cost of a check. It has one read under way at a time, and rests after each page.
+/// Limits the cost of a check. A check has one read in progress at a time, and pauses after each
+/// page.
 pub struct Pace {
-    /// The rest is so many times as long as the work before it, so a busy cluster slows the check down.
+    /// The length of each pause as a multiple of the time that the preceding work took. A busy
+    /// cluster therefore slows the check down.
     rest: u32,
     resumed: Cell<Instant>,
     rows: Cell<u64>,
@@ -43,12 +45,12 @@ impl Pace {
         Self { rest, resumed: Cell::new(Instant::now()), rows: Cell::new(0) }
     }
 
-    /// How many items, index entries and records have been read.
+    /// Returns how many items, index entries and records have been read.
     pub fn rows(&self) -> u64 {
         self.rows.get()
     }
 
-    /// Counts a page, and rests.
+    /// Counts the rows of a page, and then pauses.
     pub async fn after_page(&self, rows: usize) {
         self.rows.update(|it| it + rows as u64);
         sleep((self.resumed.get().elapsed() * self.rest).min(REST_MAX)).await;
@@ -70,11 +72,12 @@ impl Differences {
     }
 }
 
-/// Reads one side of a table at the leaders of its groups.
+/// Reads one side of a comparison, such as a table or one of its indexes, from the leaders of its
+/// groups.
 pub struct Reader<'r> {
     router: &'r Router,
     pub subject: Subject,
-    /// The global index whose partitions hold the side, if it is one.
+    /// The name of the global index, if the side is one.
     index: Option<IndexName>,
 }
 
@@ -120,14 +123,16 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Returns the first rows from a key on, and the key at which the side goes on.
+    /// Returns a page of rows starting at the key `from`, and the key at which the next page
+    /// starts.
     pub async fn page(&self, from: &[u8]) -> Result<(Vec<Row>, Option<Vec<u8>>), ApiError> {
         let (_, found) =
             self.read_at(token_of(from), Read::Page(self.subject.clone(), from.to_vec())).await?;
         if let Found::Page(rows, next) = found { Ok((rows, next)) } else { Err(not_understood()) }
     }
 
-    /// Returns what the side holds for the first of these keys, and where and when that was read.
+    /// Returns what the side holds for a prefix of `keys`, together with the group and the moment
+    /// at which that was read.
     pub async fn first_held(
         &self,
         keys: &[Vec<u8>],
@@ -141,7 +146,8 @@ impl<'r> Reader<'r> {
         }
     }
 
-    /// Returns what the side holds for all of these keys. It takes fewer reads if they are in order.
+    /// Returns what the side holds for all of `keys`. This takes fewer reads if the keys are
+    /// sorted.
     pub async fn held(&self, keys: &[Vec<u8>]) -> Result<Vec<Held>, ApiError> {
         let mut all = Vec::new();
         while all.len() < keys.len() {

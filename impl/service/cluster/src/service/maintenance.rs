@@ -50,8 +50,8 @@ const REDATING_RETRY_MS: u64 = 500;
 /// node's wrong clock can write such timestamps without making any work due.
 const MISDATING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
-/// An expired item stays for `ttl_delay_ms`.
+/// Proposes the work that is due in the groups that this node leads. Never returns. `also` is
+/// called for each due group as well. An expired item is kept for another `ttl_delay_ms`.
 pub async fn run(
     router: Router,
     schedule: WorkSchedule,

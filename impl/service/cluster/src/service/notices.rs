@@ -55,7 +55,8 @@ impl Notices {
         Notice(described)
     }
 
-    /// Has each report ask `look` about a condition, for as long as `owner` exists.
+    /// Registers `look`, which each health report calls to check for a condition, for as long as
+    /// `owner` exists.
     pub fn watch<T: 'static>(
         &self,
         condition: Condition,
@@ -66,7 +67,8 @@ impl Notices {
         self.watched.borrow_mut().push((condition, Box::new(move || look(&*owner.upgrade()?))));
     }
 
-    /// Returns the first notice of each condition, and what the clock reports.
+    /// Returns the conditions that currently apply, including the clock's. Of several posted
+    /// notices for one condition, only the first is returned.
     pub fn current(&self) -> Vec<Described> {
         let mut current = Vec::from_iter(
             ringleader_platform::clock::pending_step().map(|it| (Condition::ClockStep, it)),

@@ -9,7 +9,8 @@ use ringleader_state::NodeState;
 use ringleader_table::{check, request};
 use ringleader_wire::cluster::FeatureLevel;
 
-/// Whether this node is sure enough of the time to call a stored one wrong, and the cluster can undo it.
+/// Returns whether this node may re-timestamp data. It must be sure enough of the time to call a
+/// stored timestamp wrong, and the cluster's feature level must support the command.
 pub fn may_redate(node: &Node<NodeState>) -> bool {
     clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
 }

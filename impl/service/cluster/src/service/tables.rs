@@ -39,7 +39,8 @@ impl Service {
         table_id(u128::from_le_bytes(self.random.bytes()))
     }
 
-    /// `invocation` is what an SDK sends with every attempt of one call.
+    /// Creates a table. `invocation` is the id that an SDK sends with every attempt of one call,
+    /// and is used to recognize a retry.
     pub async fn create_table(
         &self,
         (definition, mut options): (TableDefinition, TableOptions),
@@ -79,7 +80,8 @@ impl Service {
         }
     }
 
-    /// Refuses throughput without a billing mode for an on-demand table. It precedes [`Service::update_table`].
+    /// Refuses a change that sets the throughput of an on-demand table without changing its billing
+    /// mode. Call this before [`Service::update_table`].
     pub async fn check_billing_mode(&self, change: &TableChange) -> Result<(), ApiError> {
         if change.update.keeps_mode {
             let table = self.table(&change.update.table, Consistency::Strong).await;
@@ -91,7 +93,8 @@ impl Service {
         Ok(())
     }
 
-    /// Gives the table's own key attributes their stored types in a change that adds an index, whatever it defines.
+    /// In a change that adds an index, resets the types of the table's own key attributes to their
+    /// stored types, whatever the request defines.
     pub async fn keep_key_types(&self, change: &mut TableChange) -> Result<(), ApiError> {
         let mut attributes = Vec::new();
         for update in &mut change.update.indexes {
@@ -175,7 +178,7 @@ impl Service {
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
-    /// Applies an operation that is answered with the table's description.
+    /// Applies an operation to a table, and returns the table's description from the answer.
     pub async fn change(
         &self,
         name: &TableName,
@@ -248,7 +251,7 @@ impl Service {
         }
     }
 
-    /// A table as its home group has it. The counts leave out what is detached.
+    /// Reads a table's details from its home group. The counts do not include detached partitions.
     pub async fn table(
         &self,
         name: &TableName,
@@ -261,15 +264,17 @@ impl Service {
         }
     }
 
-    /// The same from this node's replica, if that has the table and can answer at once.
+    /// Reads a table's details from this node's replica of its home group, if that replica has the
+    /// table and can answer at once.
     pub fn table_here(&self, name: &TableName) -> Option<TableDetails> {
         let (home, read) = (self.router.home(name), Read::Table(name.clone()));
         let found = self.router.read_replica(home, |state| state.tables().lookup(&read))?;
         if let Ok(Found::Table(table)) = found { Some(*table) } else { None }
     }
 
-    /// The same, or the schema of a partition if the home group does not answer soon. The partitions of a table
-    /// can serve its items without that group.
+    /// Reads a table's details from its home group, or takes the schema from a partition if the
+    /// home group does not answer in time. The partitions of a table can serve its items without
+    /// the home group.
     pub async fn table_from_any_group(
         &self,
         name: &TableName,

@@ -132,7 +132,7 @@ impl ClusterSettings {
         })
     }
 
-    /// Makes an operator's changes, each `NAME=VALUE`: all of them or none.
+    /// Applies an operator's changes atomically. Each has the form `NAME=VALUE`.
     pub async fn change(&self, changes: &[String]) -> Result<(), ChangeError> {
         match self.try_change(changes).await {
             // Retry once, because the leader may just have recorded an automatic change of keys or
@@ -199,7 +199,7 @@ impl ClusterSettings {
         Ok(())
     }
 
-    /// The settings, and how each node differs from them.
+    /// Returns a JSON document with the settings and with how each node differs from them.
     pub async fn document(&self) -> Value {
         let (nodes, reports) = self.ask_all().await;
         let agreed = self.agreed.borrow();

@@ -9,7 +9,7 @@ use ringleader_platform::config::agreed::Agreed;
 use ringleader_wire::cluster::FeatureLevel;
 use tokio::time::{Instant, sleep};
 
-/// Whether the cluster has made that promise.
+/// Returns whether the cluster has recorded the guarantee that all nodes are encrypted.
 pub fn requires_encryption(registry: &Registry) -> bool {
     registry.value(KEY).is_some_and(|(_, bytes)| {
         serde_json::from_slice(&bytes).is_ok_and(|it: Agreed| it.encryption)
@@ -17,7 +17,8 @@ pub fn requires_encryption(registry: &Registry) -> bool {
 }
 
 impl ClusterSettings {
-    /// Makes the promise, if it is true. The first time, every node has to answer.
+    /// Records the guarantee that all nodes are encrypted, and fails if they are not. The first
+    /// time, every node must answer.
     pub async fn require_encryption(&self) -> Result<(), ApiError> {
         let deadline = Instant::now() + 5 * PEER_TIMEOUT;
         while !self.agreed.borrow().encryption {

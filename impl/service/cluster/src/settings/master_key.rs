@@ -74,14 +74,16 @@ fn needed_key<'a>(peers: &'a [Report], own: &[String]) -> Option<&'a String> {
 }
 
 impl Report {
-    /// Refuses a node that is about to encrypt for the first time, if it lacks the key of these peers.
+    /// Fails if a node that is about to encrypt its store for the first time lacks the key of these
+    /// peers.
     pub fn check_first_key(peers: &[Self], config: &Config) -> Result<(), String> {
         let own = ids(config);
         let master_key = needed_key(peers, &own).cloned();
         Agreed { master_key, ..Agreed::default() }.check_master_key(&own)
     }
 
-    /// Refuses a node that is about to get a new store, if it lacks the key of this peer's cluster.
+    /// Fails if a node that is about to get a new store lacks the master key of this peer's
+    /// cluster.
     pub fn check_new_store(&self, config: &Config) -> Result<(), String> {
         let (agreed, own) = (&self.agreed, ids(config));
         if config.encryption_key_file.is_some() {
@@ -108,7 +110,7 @@ impl ClusterSettings {
         describe(&held).filter(|_| !node.is_client())
     }
 
-    /// Ends, with the cause, if this node learns that it lacks the cluster's key.
+    /// Waits until this node learns that it lacks the cluster's key, and returns the error message.
     pub async fn lacks_key(&self) -> String {
         loop {
             if let Err(cause) = self.check_own_key() {
@@ -151,13 +153,15 @@ impl ClusterSettings {
         self.agreed.borrow().master_key.is_some()
     }
 
-    /// Whether an operator has switched encryption off, and some node still has the master key.
+    /// Returns whether an operator has switched encryption off while some node still has the master
+    /// key.
     pub fn is_dropping_key(&self) -> bool {
         self.has_master_key() && self.agreed.borrow().encrypted == Some(false)
     }
 
-    /// Whether neither the settings nor a living node has a master key. The first node with a key may write encrypted
-    /// files before the settings name that key.
+    /// Returns whether neither the settings nor any living node has a master key. The nodes must be
+    /// asked too, because the first node with a key may write encrypted files before the settings
+    /// name that key.
     pub async fn is_keyless(&self) -> bool {
         if self.has_master_key() {
             return false;

@@ -92,7 +92,8 @@ fn move_away(config: &Config) -> io::Result<Option<PathBuf>> {
     Ok(files().exists(&aside).then_some(aside))
 }
 
-/// Moves the store out of the way. Returns where it is now, if there was any of it.
+/// Moves the store to a `damaged-N` directory. Returns that directory, or `None` if there was
+/// nothing to move.
 pub fn set_aside(config: &Config) -> Result<Option<PathBuf>, Failure> {
     let directory = Directory(&config.data_dir);
     let _lock = directory.tree_disk(None)?;
@@ -100,7 +101,8 @@ pub fn set_aside(config: &Config) -> Result<Option<PathBuf>, Failure> {
     moved.map_err(|it| directory.failed("move the outdated store away:", it))
 }
 
-/// Makes the peers accept the node's store although it has forgotten data, and has the node ask for a recovery.
+/// Makes the peers accept the node's store even though it has lost data, and makes the node ask for
+/// a recovery.
 pub fn keep(data_dir: &Path, epoch: u64) -> Result<(), Failure> {
     let failed = |error| Directory(data_dir).failed("keep the store:", error);
     let text = "This node runs with an outdated store. Run `ringleader recover`.\n";

@@ -8,7 +8,7 @@ use ringleader_storage::store::{Store, StoreError};
 /// The file in the data directory that describes the damage.
 pub(super) const NOTE: &str = "damage.txt";
 
-/// Leaves a note if the store has failed because of damage.
+/// Writes the damage file if the store has failed because of damage.
 pub fn note(config: &Config, store: &Store) {
     let Some(error @ StoreError::Damaged { .. }) = store.failure() else { return };
     let written = files().write(&config.data_dir.join(NOTE), format!("{error}\n").as_bytes());

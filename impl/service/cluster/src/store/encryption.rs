@@ -13,7 +13,7 @@ use std::io;
 
 pub(super) const KEY_FILE: &str = "data.key";
 
-/// The configured master keys.
+/// Reads the configured master keys.
 pub fn master_keys(config: &Config) -> Result<Option<MasterKeys>, Failure> {
     if config.encryption_key_file.is_some() && config.engine == Some(Engine::Lsm) {
         return Err(Failure::Configuration(
@@ -24,7 +24,8 @@ pub fn master_keys(config: &Config) -> Result<Option<MasterKeys>, Failure> {
     MasterKeys::read(config.encryption_key_file.as_deref()).map_err(Failure::Configuration)
 }
 
-/// Fails if the key is wrong or missing. It writes nothing, and leaves damage to those who open the store.
+/// Fails if the master key is wrong or missing. This writes nothing, and ignores damage, which is
+/// reported when the store is opened.
 pub fn check_key(config: &Config) -> Result<(), Failure> {
     let master = master_keys(config)?;
     match Directory(&config.data_dir).read_key(master.as_ref()) {
@@ -41,7 +42,8 @@ pub fn check_key(config: &Config) -> Result<(), Failure> {
     }
 }
 
-/// Whether the node has a key that neither its files nor its copy of the cluster's settings can confirm.
+/// Returns whether the node has a master key that neither its files nor its copy of the cluster's
+/// settings can confirm.
 pub fn has_unconfirmed_key(config: &Config) -> bool {
     config.encryption_key_file.is_some()
         && !Directory(&config.data_dir).is_encrypted()

@@ -33,7 +33,8 @@ pub(super) fn file_name(engine: Engine) -> &'static str {
     }
 }
 
-/// The engine of the store in a data directory. The configuration may only confirm it.
+/// Returns the engine of the store in the data directory, or the engine for a new store. Fails if
+/// the configuration names a different engine than the existing store has.
 pub fn of(config: &Config) -> Result<Engine, Failure> {
     let path = config.data_dir.display();
     let mut found = ALL.into_iter().filter(|it| exists_in(*it, &config.data_dir));

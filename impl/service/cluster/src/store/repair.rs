@@ -21,11 +21,11 @@ use ringleader_wire::cluster::Identity;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A store that is being made for a node that had one.
+/// A new store that is being built to replace a node's old one.
 pub struct Renewal<'c> {
-    /// Empty at first.
+    /// The new store, which starts out empty.
     pub store: Store,
-    /// What the old `node.toml` says about the cluster, if it can be read.
+    /// The cluster's identity from the old `node.toml`, if that file can be read.
     pub old_identity: Option<Identity>,
     config: &'c Config,
     /// The lock of the data directory, which keeps out both the node and a second repair.
@@ -82,13 +82,15 @@ impl<'c> Renewal<'c> {
         engine::open_store(engine, config, (&disk, &Space::of(config, None))).ok()
     }
 
-    /// The addresses at which the node last knew its peers. They may be newer than all that its configuration names.
+    /// Returns the peer addresses that are recorded in the old store. They may be newer than any in
+    /// the configuration.
     pub fn old_addresses(&self) -> Vec<String> {
         let old = self.open_old(self.old_key().ok().flatten().as_ref());
         old.iter().flat_map(ringleader_node::repair::stored_addresses).collect()
     }
 
-    /// Copies what can be read of the old store's keys and hints of Dynamo mode. Peers may have no copy.
+    /// Copies the readable Dynamo mode keys and hints from the old store, because the peers may
+    /// have no copy of them.
     pub fn salvage(&self) -> Result<Salvaged, Failure> {
         let (config, directory, key) =
             (self.config, Directory(&self.config.data_dir), self.old_key()?);
@@ -112,7 +114,8 @@ impl<'c> Renewal<'c> {
         Ok(salvaged)
     }
 
-    /// Whether the node could probably start from its old store, given what could be read of that.
+    /// Returns whether the old store seems sound, judging by how much of it could be read. If so,
+    /// the node could probably still start from it.
     pub fn replaces_sound_store(&self, salvaged: &Salvaged) -> bool {
         let directory = Directory(&self.config.data_dir);
         self.old_identity.is_some()
@@ -121,14 +124,15 @@ impl<'c> Renewal<'c> {
             && !directory.has(damage::NOTE)
     }
 
-    /// Leaves the directory as it was.
+    /// Removes the new store, and leaves the data directory as it was.
     pub fn abandon(self) {
         drop(self.store);
         // Ignore a failure, because the next repair removes whatever is left.
         let _ = files().remove_directory(&Directory(&self.config.data_dir).renewal());
     }
 
-    /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
+    /// Replaces the old store with the new one. Returns the directory to which the old store was
+    /// moved, or `None` if nothing was left of it.
     pub fn finish(self, epoch: u64) -> Result<Option<PathBuf>, Failure> {
         let Self { store, config, lock: _lock, .. } = self;
         let directory = Directory(&config.data_dir);

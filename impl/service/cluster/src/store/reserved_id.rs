@@ -16,7 +16,8 @@ use std::path::Path;
 
 const FILE: &str = "joining.txt";
 
-/// The id that the next store in this directory gets.
+/// Returns the id for the next store in this directory, and durably reserves a new one if none is
+/// reserved.
 pub fn reserve_id(data_dir: &Path) -> Result<u64, Failure> {
     if let Some(id) = reserved(data_dir) {
         return Ok(id);
@@ -31,7 +32,7 @@ pub fn reserved(data_dir: &Path) -> Option<u64> {
     files().read_text(&data_dir.join(FILE)).ok()?.parse().ok()
 }
 
-/// Ends a reservation. A store that is made afterwards gets a new id.
+/// Removes the reservation. A store that is created afterwards gets a new id.
 pub fn release(data_dir: &Path) -> Result<(), Failure> {
     let path = data_dir.join(FILE);
     if !files().exists(&path) {

@@ -25,7 +25,8 @@ fn write(data_dir: &Path, runs: &Runs) -> io::Result<()> {
     write_durably(data_dir, FILE, &serde_json::to_string(runs)?)
 }
 
-/// Records a start with a log that ends at `end`. On a full disk the previous run goes on instead.
+/// Records a new run whose log initially ends at `end`. If the disk is full, the previous run
+/// continues instead.
 pub fn begin(data_dir: &Path, end: u64) -> Result<Runs, Failure> {
     let mut runs = read(data_dir)?;
     runs.begin(Random::seeded().next(), end);
@@ -37,7 +38,8 @@ pub fn begin(data_dir: &Path, end: u64) -> Result<Runs, Failure> {
     read(data_dir)
 }
 
-/// Declares that the log in the directory `new` safely replaces the one in `old`, so that peers accept it.
+/// Records that the log in the directory `new` is a legitimate replacement for the one in `old`, so
+/// that the peers accept it.
 pub fn renew(old: &Path, new: &Path, epoch: u64) -> Result<(), Failure> {
     let runs = read(old).unwrap_or_default().renewed(epoch);
     write(new, &runs).map_err(|it| Directory(new).failed("write runs.json:", it))

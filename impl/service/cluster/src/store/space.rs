@@ -42,7 +42,8 @@ pub struct Space {
     /// The disks to watch, each with its reserve.
     pub reserves: Vec<(Volume, u64)>,
     pub checkpoint_bytes: usize,
-    /// The most commands that the log keeps for a peer that is down. Deleting data cannot free them.
+    /// The maximum size of the commands that the log keeps for a peer that is down. It is limited
+    /// because deleting data cannot free this space.
     pub held_back_bytes: usize,
     pub(super) file_bytes: u64,
     pub(super) spare_bytes: u64,

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 #[derive(Debug, Serialize, Deserialize, clap::Args)]
 #[serde(deny_unknown_fields)]
 pub struct Inquiry {
-    /// The user, or one of its keys. Without it, a key of the credentials file.
+    /// The user, or one of its keys. By default, a key of the credentials file.
     #[arg(long)]
     user: Option<String>,
     /// The action, such as `dynamodb:GetItem`.

@@ -17,7 +17,7 @@ impl Caller {
         self.access.tables.peek(name, self.from.is_user(), Instant::now())
     }
 
-    /// The items of a write or a transaction.
+    /// Returns the items that a write or a transaction refers to.
     pub(crate) fn items_of(&self, request: &Request) -> Vec<NamedItem> {
         let mut items = Vec::new();
         for access in request.accesses() {

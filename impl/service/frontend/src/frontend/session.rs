@@ -45,8 +45,9 @@ impl Server {
     }
 }
 
-/// Ends the tracking of a request. A stream's record, a table's description or its absence shows a state that has no
-/// position, so the session must go to the leaders next.
+/// Finishes the tracking of a request. A stream record, a table description or a missing table
+/// reveals state that has no log position. After such a response, the session's next reads must go
+/// to the leaders.
 pub(super) fn conclude(caller: &Caller, is_on_items: bool, error: Option<&ApiError>) {
     let is_missing = error.is_some_and(|it| it.kind() == ErrorKind::ResourceNotFound);
     if let Some(tracker) = &caller.session

@@ -39,7 +39,7 @@ pub struct SharedSettings {
     admission: (AdmissionMode, Settings),
     #[serde(flatten)]
     pub report: Report,
-    /// The defaults of a node that joins.
+    /// The default settings for a joining node.
     pub inherited: toml::Table,
 }
 
@@ -74,12 +74,13 @@ pub async fn ask(node: &Node<NodeState>, peer: NodeId) -> Option<SharedSettings>
 }
 
 impl SharedSettings {
-    /// Refuses a node that is about to get a new store, and lacks the cluster's master key.
+    /// Fails if a node that is about to get a new store lacks the cluster's master key.
     pub fn check_encryption(&self, config: &Config) -> Result<(), Failure> {
         self.report.check_new_store(config).map_err(Failure::Configuration)
     }
 
-    /// Checks that a node which joins can run with the cluster's settings, and stores them in its data directory.
+    /// Checks that a joining node can run with the cluster's settings, and stores them in its data
+    /// directory.
     pub fn admit(&self, config: &Config) -> Result<(), Failure> {
         let mut agreed = self.report.agreed.clone();
         self.check_encryption(config)?;
@@ -97,7 +98,9 @@ impl SharedSettings {
         })
     }
 
-    /// Completes a router's configuration. A router must not open a cluster that requires signatures.
+    /// Completes a router's configuration with the cluster's settings. Fails if the cluster
+    /// requires signatures and the router has no credentials, because the router would let unsigned
+    /// requests in.
     pub fn apply_to(self, config: &mut Config) -> Result<(), Failure> {
         if self.report.requires_signatures && config.credentials.is_none() {
             return Err(Failure::Configuration(

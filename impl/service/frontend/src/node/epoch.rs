@@ -30,7 +30,8 @@ pub(super) fn serve(node: &Node<NodeState>) {
     });
 }
 
-/// Returns an epoch that all reachable peers accept, and stops the client. If none answers, it returns the time.
+/// Returns an epoch that all reachable peers accept, and stops the client. If no peer answers,
+/// returns the current time.
 pub async fn ask(client: Node<NodeState>, repaired: NodeId) -> u64 {
     let _ = client.connected(CONNECT_TIMEOUT).await;
     let mut asking = JoinSet::new();

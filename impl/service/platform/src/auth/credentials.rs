@@ -36,7 +36,8 @@ const DEFAULTS: &str = "DEFAULT";
 /// The access keys that may sign requests, with their secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
-    /// Two profiles may give one access key different secrets or tokens.
+    /// The secrets of each access key. There may be several, because two profiles may give one
+    /// access key different secrets or tokens.
     keys: BTreeMap<String, Vec<Secret>>,
     /// The name, the access key and the secret of each profile, in the order of the file.
     profiles: Vec<(String, String, Secret)>,
@@ -60,7 +61,8 @@ impl Credentials {
     /// Reads the text of a credentials file, and logs a warning for each profile that looks like a mistake.
     ///
     /// # Errors
-    /// A message that names the line or the profile: a malformed line, or no key.
+    /// Fails if a line is malformed or the file has no key. The message names the line or the
+    /// profile.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (credentials, warnings) = Self::parse_with_warnings(text)?;
         for warning in warnings {
@@ -134,13 +136,13 @@ impl Credentials {
         self.keys.get(access_key).map_or(&[], Vec::as_slice)
     }
 
-    /// The access key and the secret of a profile.
+    /// Returns the access key and the secret of the named profile.
     pub fn profile(&self, name: &str) -> Option<(&str, &Secret)> {
         let (_, key, secret) = self.profiles.iter().find(|(its, ..)| its == name)?;
         Some((key, secret))
     }
 
-    /// The access key and the secret of the file's first profile that has them.
+    /// Returns the access key and the secret of the first complete profile in the file.
     pub fn first(&self) -> Option<(&str, &Secret)> {
         self.profile(&self.profiles.first()?.0)
     }

@@ -21,12 +21,13 @@ const SECRET_LENGTH_MIN: usize = 32;
 #[derive(Default)]
 pub struct Issuer(Vec<(String, hmac::Key)>);
 
-/// Whether an access key has the form of a user's. Such a key never gets the rights of the credentials file.
+/// Returns whether an access key has the form of a user's key. Such a key never gets the
+/// permissions of the credentials file.
 pub fn is_issued(id: &str) -> bool {
     id.len() == ID_LENGTH && id.starts_with(PREFIX)
 }
 
-/// One letter or digit for each byte.
+/// Maps each byte to one letter or digit.
 pub fn letters(bytes: &[u8]) -> String {
     bytes
         .iter()
@@ -53,7 +54,7 @@ impl Issuer {
         Ok(Self(secret_lines(text)?.into_iter().map(named).collect()))
     }
 
-    /// A new id and its secret, if there is an access secret.
+    /// Returns the id and the secret of a new key, or `None` if there is no access secret.
     pub fn issue(&self) -> Option<(String, String)> {
         let id = self.0.first()?.0.clone() + &letters(&Random::secret::<12>());
         let secret = self.secret(&id)?.secret_key;

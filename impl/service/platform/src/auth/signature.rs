@@ -74,7 +74,7 @@ fn mismatch() -> ApiError {
     )
 }
 
-/// A signature of which everything was checked that does not depend on the body.
+/// A signature that has passed all checks that do not depend on the body.
 pub struct Claim {
     access_key: String,
     /// One signing key for each secret of the access key.
@@ -91,7 +91,7 @@ impl Claim {
     /// Checks the signature against the body as it was sent, and returns the access key.
     ///
     /// # Errors
-    /// The answer to give if it does not match.
+    /// Returns the error for the client if the signature does not match.
     pub fn verify(mut self, body: &[u8]) -> Result<String, ApiError> {
         let words = |digits: [u8; 64]| -> [u64; 8] {
             std::array::from_fn(|at| u64::from_ne_bytes(digits.as_chunks().0[at]))
@@ -108,18 +108,18 @@ impl Claim {
     }
 }
 
-/// The access key that a request names, whether or not its signature is right.
+/// Returns the access key that a request names, without verifying the signature.
 pub fn claimed_key(request: &Parts) -> Option<String> {
     let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default()).ok()?;
     Some(of.scope().ok()?.access_key.to_owned())
 }
 
-/// The region that a request says it is signed for.
+/// Returns the region that a request claims to be signed for.
 pub fn claimed_region(request: &Parts) -> Option<String> {
     claimed_key_and_region(request).map(|it| it.1)
 }
 
-/// The access key and the region that a request says it is signed with.
+/// Returns the access key and the region that a request claims to be signed with.
 pub fn claimed_key_and_region(request: &Parts) -> Option<(String, String)> {
     let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default()).ok()?;
     of.scope().ok().map(|it| (it.access_key.to_owned(), it.region.to_owned()))
@@ -129,7 +129,7 @@ pub fn claimed_key_and_region(request: &Parts) -> Option<(String, String)> {
 /// since 1970.
 ///
 /// # Errors
-/// When the access key or the token cannot stand in a header.
+/// Fails if the access key or the token is not a valid header value.
 pub fn sign(
     (request, body): (&mut Parts, &[u8]),
     (access_key, secret): (&str, &Secret),
@@ -177,12 +177,13 @@ impl Verifier {
     /// seconds since 1970.
     ///
     /// # Errors
-    /// The answer to give to a request that is not signed as it must be.
+    /// Returns the error for the client if the request is not signed correctly.
     pub fn claim(&self, request: &Parts, now_unix: u64) -> Result<Claim, ApiError> {
         self.claim_for(&self.region, request, now_unix)
     }
 
-    /// Does the same for a request that is signed for this or another region.
+    /// Checks a request like `claim`, but expects it to be signed for `region`, which may be
+    /// another region.
     pub fn claim_for(
         &self,
         region: &str,
@@ -206,7 +207,8 @@ impl Verifier {
         })
     }
 
-    /// Whether a text is an access key, and therefore no secret that a client has sent by mistake.
+    /// Returns whether a text is an access key. If it is not, it might be a secret that a client
+    /// has sent by mistake.
     pub fn knows(&self, access_key: &str) -> bool {
         is_issued(access_key) || !self.credentials.find(access_key).is_empty()
     }
@@ -214,7 +216,7 @@ impl Verifier {
     /// Checks the proof of a client that signs in on a native connection.
     ///
     /// # Errors
-    /// The answer to give to those who may not.
+    /// Returns the error for the client if the key is unknown or the proof does not match.
     pub fn verify_proof(
         &self,
         access_key: &str,

@@ -58,7 +58,8 @@ async fn votes(node: &Node) -> Vec<(NodeId, Vote)> {
     concurrently(asking.collect()).await.into_iter().flatten().collect()
 }
 
-/// The document of `/ringleader/clock`: the cluster's time, and how far each machine's clock is ahead of it.
+/// Returns the document for `/ringleader/clock`: the cluster's time, and how far each machine's
+/// clock is ahead of it.
 pub async fn document(node: &Node) -> Value {
     let (votes, time_ms) = (votes(node).await, unix_ms());
     let used = time_ms.cast_signed().saturating_sub(since_boot_ms());
@@ -72,8 +73,8 @@ pub async fn document(node: &Node) -> Value {
     json!({ "version": 1, "time_ms": time_ms, "problems": problems, "nodes": nodes })
 }
 
-/// Has all nodes accept the time of this machine, and returns those that have not confirmed it. It refuses a time that the
-/// other machines would outvote again.
+/// Makes all nodes accept this machine's time, and returns the nodes that have not confirmed. Fails
+/// if most other machines show a different time, because they would outvote this one again.
 pub async fn accept(node: &Node) -> Result<Vec<NodeId>, String> {
     if node.is_client() {
         return Err("a router has no time of its own: run the command on a node".to_owned());

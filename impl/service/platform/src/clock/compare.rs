@@ -35,7 +35,8 @@ pub(super) enum Answer {
     EarlierRelease,
 }
 
-/// Answers the comparisons of peers, and makes those of this node until it stops.
+/// Starts to answer the peers' clock requests. Unless `follows_machine` is set, also compares this
+/// node's clock with its peers' until the node stops.
 pub fn start(node: &Node<NodeState>, data_dir: &Path, follows_machine: bool) {
     if follows_machine || node.is_client() {
         let role = if follows_machine { Role::Machine } else { Role::Router };

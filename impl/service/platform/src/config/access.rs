@@ -24,7 +24,7 @@ pub enum WhenFull {
 }
 
 impl Config {
-    /// Whether this process would serve clients that do not sign.
+    /// Returns whether this process would serve unsigned client requests.
     pub fn is_open(&self) -> bool {
         self.client_api && self.credentials.is_none()
     }

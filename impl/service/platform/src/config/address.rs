@@ -27,7 +27,7 @@ impl Address {
         matches!(self, Self::Ip(address) if address.ip().is_unspecified())
     }
 
-    /// The host, without the brackets of an IPv6 address.
+    /// Returns the host, without the brackets of an IPv6 address.
     pub fn host(&self) -> String {
         match self {
             Self::Ip(address) => address.ip().to_string(),
@@ -35,8 +35,9 @@ impl Address {
         }
     }
 
-    /// The socket address for the setting of this name. Of several, the first IPv4 address is taken, so
-    /// that `localhost` means the same on every machine.
+    /// Resolves the address. If a name has several addresses, the first IPv4 address is preferred,
+    /// so that `localhost` means the same on every machine. `setting` names the setting in an error
+    /// message.
     pub fn resolve(&self, setting: &str) -> Result<SocketAddr, Failure> {
         let (host, port) = match self {
             Self::Ip(address) => return Ok(*address),

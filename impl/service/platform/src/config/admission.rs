@@ -3,7 +3,7 @@
 use ringleader_core::admission::Mode;
 use serde::{Deserialize, Serialize};
 
-/// The most partitions that a table begins with.
+/// The upper limit for `initial_partitions`.
 pub const PARTITIONS_MAX: u32 = 1_024;
 
 const UNITS_MAX: u64 = 1_000_000_000;
@@ -45,20 +45,21 @@ impl AdmissionMode {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// If false, usage is only measured.
+    /// Whether requests are throttled. If not, usage is only measured.
     pub throttle: bool,
-    /// Whether switches to on-demand mode and decreases of throughput are rationed.
+    /// Whether there is a limit on how often a table may switch to on-demand mode or decrease its
+    /// throughput.
     pub limit_changes: bool,
     pub burst_seconds: u64,
-    /// The fewest partitions of a provisioned table.
+    /// The minimum number of partitions of a provisioned table.
     pub initial_partitions: u32,
     pub partition_read_units: u64,
     pub partition_write_units: u64,
-    /// The most read or write units of a table or index.
+    /// The maximum number of read or write units of a table or index.
     pub table_units: u64,
-    /// The read and write units that one node can serve together.
+    /// The total of read and write units that one node can serve.
     pub node_units: u64,
-    /// How often adaptive capacity and split for heat look at the demand.
+    /// How often adaptive capacity and split for heat evaluate the demand.
     pub adaptive_period_seconds: u64,
     pub on_demand_period_seconds: u64,
     pub scaling_period_seconds: u64,
@@ -86,7 +87,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// The defaults, changed by flags of the form `NAME=VALUE`.
+    /// Returns the default settings, modified by flags of the form `NAME=VALUE`.
     pub fn of_flags(flags: &[String]) -> Result<Self, String> {
         let mut all = toml::Table::new();
         for flag in flags {

@@ -11,7 +11,7 @@ use toml::{Table, Value};
 
 pub const FILE: &str = "settings.json";
 
-/// The name of the value in the control plane.
+/// The key under which the control plane stores the settings.
 pub const KEY: &str = "cluster/settings";
 
 pub const GRACE: &str = "kv_tombstone_grace";
@@ -30,23 +30,29 @@ pub type Values = BTreeMap<String, Value>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Agreed {
-    /// Rises with each change. It is 0 until the cluster has recorded its settings.
+    /// A counter that increases with each change. It is 0 until the cluster has recorded its
+    /// settings.
     pub generation: u64,
-    /// Whether requests must be signed. `None` turns into true once every node has credentials.
+    /// Whether requests must be signed. `None` changes to `Some(true)` once every node has
+    /// credentials.
     pub signatures: Option<bool>,
     pub values: Values,
     /// Whether every node must encrypt its files, because a table has asked for that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub encryption: bool,
-    /// Whether every node must have a master key. `None` turns into true once every node has one. An operator's
-    /// `false` suspends that rule until the last key is gone.
+    /// Whether every node must have a master key. `None` changes to `Some(true)` once every node
+    /// has one. If an operator sets `false`, that automatic change is suspended until no node has a
+    /// key any more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
-    /// The id of the cluster's master key, from when the first node has a key.
+    /// The id of the cluster's master key. It is recorded as soon as the first node has a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub master_key: Option<String>,
-    /// Whether groups with more replicas than `copies` shrink. Earlier releases accepted a lower `copies` without removing
-    /// anything, so only a change by this release sets it, and an upgrade alone never costs a replica.
+    /// Whether groups with more replicas than `copies` are shrunk.
+    ///
+    /// Earlier releases accepted a lower `copies` without removing any replica. This flag is
+    /// therefore set only when `copies` is changed under this release, so that an upgrade alone
+    /// never removes a replica.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copies_are_exact: bool,
 }
@@ -56,7 +62,8 @@ fn admission_entry(name: &str) -> Option<&str> {
 }
 
 impl Agreed {
-    /// The copy in a data directory, or generation 0 without one.
+    /// Reads the copy of the settings in a data directory. If there is none, returns the defaults
+    /// with generation 0.
     pub fn read(data_dir: &Path) -> Result<Self, String> {
         let path = data_dir.join(FILE);
         if !files().exists(&path) {
@@ -80,7 +87,7 @@ impl Agreed {
         self.encryption || self.encrypted == Some(true)
     }
 
-    /// Refuses a node without a key file, if every node needs one.
+    /// Fails if the cluster requires a master key and this node has no key file.
     pub fn check_encryption(&self, config: &Config) -> Result<(), String> {
         if self.requires_key() && config.encryption_key_file.is_none() {
             return Err(self.lacks_key_file());
@@ -99,7 +106,8 @@ impl Agreed {
         )
     }
 
-    /// Refuses the ids of a key file that lacks the cluster's master key.
+    /// Fails if the cluster's master key is not among `ids`, the ids of the keys in this node's key
+    /// file.
     pub fn check_master_key(&self, ids: &[String]) -> Result<(), String> {
         match &self.master_key {
             Some(key) if !ids.contains(key) => Err(format!(
@@ -118,12 +126,13 @@ impl Agreed {
         NAMES.into_iter().chain(entries).filter(differs).map(str::to_owned).collect()
     }
 
-    /// The settings for which a process that has started with `own` must restart.
+    /// Returns the names of the changed settings that a process started with `own` can apply only
+    /// by restarting.
     pub fn needing_restart(&self, own: &Values) -> Vec<String> {
         self.differences(own).into_iter().filter(|it| it != COPIES).collect()
     }
 
-    /// The number of replicas that the planner gives every group.
+    /// Returns the number of replicas that the planner should give every group.
     pub fn copies(&self) -> Copies {
         let count = self.values.get(COPIES).and_then(Value::as_integer);
         match count.and_then(|it| u8::try_from(it).ok()) {
@@ -133,7 +142,7 @@ impl Agreed {
         }
     }
 
-    /// Makes a change of the form `NAME=VALUE`. A string needs no quotes.
+    /// Applies a change of the form `NAME=VALUE`. A string value needs no quotes.
     pub fn set(&mut self, change: &str) -> Result<(), String> {
         let (name, text) =
             change.split_once('=').ok_or_else(|| format!("{change:?} is not NAME=VALUE"))?;
@@ -158,7 +167,7 @@ impl Agreed {
         Ok(())
     }
 
-    /// The configuration with the cluster's values in place of its own.
+    /// Returns `config` with its own values replaced by the cluster's.
     pub fn apply(&self, config: &Config) -> Result<Config, String> {
         let mut all = Table::try_from(config).map_err(|error| error.to_string())?;
         let mut admission = Table::try_from(&config.admission_settings).unwrap_or_default();
@@ -180,7 +189,7 @@ impl Agreed {
 }
 
 impl Config {
-    /// This configuration's values of the settings that belong to the cluster.
+    /// Returns this configuration's values for the settings that belong to the cluster.
     pub fn agreed_values(&self) -> Values {
         let all = Table::try_from(self).unwrap_or_default().into_iter();
         let admission = Table::try_from(&self.admission_settings).unwrap_or_default().into_iter();

@@ -102,7 +102,7 @@ impl fmt::Display for NamedBucket {
 }
 
 impl NamedBucket {
-    /// Where the bucket that a request names is, if this entry allows it.
+    /// Returns the location of the bucket called `name`, if this entry allows that bucket.
     pub fn find(&self, name: &str) -> Option<Location> {
         match &self.location {
             _ if !is_bucket_name(name) => None,

@@ -11,7 +11,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// `None` if the router has no cache.
+    /// Validates the cache settings. Returns `None` if the router has no cache.
     pub fn new(bytes: Option<u64>, ttl: Option<u64>) -> Result<Option<Self>, String> {
         match (bytes, ttl.unwrap_or(TTL_DEFAULT)) {
             (None, _) if ttl.is_some() => {

@@ -17,8 +17,8 @@ use figment::Figment;
 use figment::providers::Format;
 use std::path::{Path, PathBuf};
 
-/// Marks the store of the node that `ringleader init` has chosen. Its content does not matter. It never
-/// causes a store to be created.
+/// The file that marks the store of the node that `ringleader init` chose as the founder. Its
+/// content does not matter, and its presence never causes a store to be created.
 pub const FOUNDED: &str = "founded.txt";
 
 const MARKER: &str = "node.toml";
@@ -50,8 +50,9 @@ impl Config {
         }
     }
 
-    /// Whether this node is one of several initial members, at the address that `replicas` lists for it. A
-    /// new node that was given a copy of a founder's file has another address.
+    /// Returns whether this node is one of several initial members, and runs at the address that
+    /// `replicas` lists for it. The address tells a founder from a new node that was given a copy
+    /// of the founder's file.
     pub fn is_listed_founder(&self) -> bool {
         let members = self.first_members();
         members.len() > 1 && members.contains(&self.id) && self.own_address() == self.advertised()

@@ -53,7 +53,7 @@ impl Config {
         Ok(())
     }
 
-    /// Where other nodes reach this one.
+    /// Returns the address at which other nodes reach this node.
     pub fn advertised(&self) -> String {
         let listed = self.replicas.iter().find(|it| it.id == self.id);
         let own = self.advertise_address.as_ref().unwrap_or(&self.peer_address);
@@ -61,7 +61,7 @@ impl Config {
     }
 }
 
-/// Whether this is the data directory of a node that has joined its cluster.
+/// Returns whether this is the data directory of a node that has joined its cluster.
 pub fn has_joined(data_dir: &Path) -> bool {
     files().exists(&data_dir.join(JOINED))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 const BACKLOG_BYTES_MIN: u64 = 1 << 10;
 const DELAY_MS_MAX: u64 = 10_000;
 
-/// Refuses a name that could not stand in an ARN, a metric or a folder name.
+/// Checks that a region's name can be used in an ARN, a metric and a folder name.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_valid = (1..=64).contains(&name.len())
         && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
@@ -17,7 +17,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
 }
 
 impl Config {
-    /// The URLs of each other region.
+    /// Parses `regions`, and returns the URLs of each region other than this node's own.
     pub fn other_regions(&self) -> Result<BTreeMap<String, Vec<String>>, String> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for entry in &self.regions {
@@ -49,7 +49,8 @@ impl Config {
         Ok(all)
     }
 
-    /// One from each line of the file. The first signs, and all are accepted.
+    /// Reads the replication secrets, one from each line of the file. The first is used for
+    /// signing, and all are accepted.
     pub fn replication_secrets(&self) -> Result<Vec<String>, String> {
         let Some(path) = &self.replication_secret_file else { return Ok(Vec::new()) };
         let unusable = |error: &dyn std::fmt::Display| {

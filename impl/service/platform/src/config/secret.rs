@@ -10,7 +10,8 @@ use std::io;
 use std::path::PathBuf;
 
 impl Config {
-    /// The file has a fixed name beside the secret, so that a rotation changes no setting.
+    /// Returns the path of the file with the additional secrets. The path is derived from
+    /// `peer_secret_file`, so that a rotation needs no change of settings.
     pub fn accepted_secrets_file(&self) -> Option<PathBuf> {
         let mut name = self.peer_secret_file.clone()?.into_os_string();
         name.push(".accepted");
@@ -34,7 +35,7 @@ impl Config {
         Ok(secrets.filter(|it| it.len() >= PEER_SECRET_LENGTH_MIN).map(Vec::from).collect())
     }
 
-    /// A view of the cluster with the secrets that the files hold now.
+    /// Creates a `Cluster` with this identity and the secrets that the files currently hold.
     pub fn cluster(&self, identity: Identity) -> Result<Cluster, Failure> {
         let cluster = Cluster::new(identity, None);
         self.load_secrets(&cluster).map(|()| cluster)

@@ -30,7 +30,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApiTls {
-    /// Its certificate, and those between it and the authority that clients trust.
+    /// The node's certificate, followed by any intermediates up to the authority that clients
+    /// trust.
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
@@ -41,7 +42,8 @@ pub struct ApiTls {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeTls {
-    /// Its certificate, for the host by which the others' `replicas` name it.
+    /// The node's certificate. It must be valid for the host under which the other nodes'
+    /// `replicas` list this node.
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
@@ -64,7 +66,7 @@ impl ApiTls {
         check_dates("api_tls", &self.certificate)
     }
 
-    /// Reads the files.
+    /// Reads the certificate and the key, and builds a TLS acceptor.
     pub fn load(&self) -> Result<TlsAcceptor, Failure> {
         let (certificate, key) = identity(&self.certificate, &self.key)?;
         let config = ServerConfig::builder_with_provider(provider())
@@ -85,13 +87,14 @@ impl NodeTls {
         dates::expiry(&certificates(&self.certificate).ok()?)
     }
 
-    /// The host of an address, if the certificate is valid for it.
+    /// Returns the host of `address` if the certificate is valid for that host.
     pub fn named_host(&self, address: &str) -> Option<String> {
         let host = host_of(address);
         self.check(Some(host)).is_ok().then(|| host.to_owned())
     }
 
-    /// Fails if peers with the same authority would refuse the certificate from a client, or from a server at `host`.
+    /// Fails if peers that trust the same authority would refuse this certificate, either as a
+    /// client certificate or as the server certificate for `host`.
     pub fn check(&self, host: Option<&str>) -> Result<(), Failure> {
         let ((chain, _), now) = (identity(&self.certificate, &self.key)?, UnixTime::now());
         let trusted = authority(&self.authority)?;
@@ -115,7 +118,7 @@ impl NodeTls {
         Err(Failure::Configuration(why))
     }
 
-    /// Reads the files.
+    /// Reads the certificate, the key and the authority, and builds a TLS connector and acceptor.
     pub fn load(&self) -> Result<PeerTls, Failure> {
         let (certificate, key) = identity(&self.certificate, &self.key)?;
         let wrong_key = |error| unusable(&self.key, error);
@@ -141,8 +144,8 @@ impl NodeTls {
     }
 }
 
-/// Why peers or clients would refuse this node's certificates. `config check` fails on these; `serve`
-/// warns and starts.
+/// Returns the reasons why peers or clients would refuse this node's certificates. `config check`
+/// fails on these problems, whereas `serve` logs warnings and starts.
 pub fn problems(config: &Config) -> Result<Vec<String>, Failure> {
     let mut found = Vec::new();
     if let Some(tls) = &config.peer_tls {
@@ -159,7 +162,7 @@ pub fn problems(config: &Config) -> Result<Vec<String>, Failure> {
     Ok(found)
 }
 
-/// Says which of this node's certificates expire soon.
+/// Returns a warning for each of this node's certificates that expires soon.
 pub fn expiring(config: &Config) -> Vec<String> {
     let api = config.api_tls.iter().map(|it| ("api_tls", &it.certificate));
     let all = config.peer_tls.iter().map(|it| ("peer_tls", &it.certificate)).chain(api);
@@ -177,8 +180,8 @@ fn check_dates(setting: &str, path: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Says so if the API's certificate does not name the IP address that the node listens on. That is fine
-/// if clients use a host name.
+/// Returns a warning if the API's certificate does not cover the IP address that the node listens
+/// on. This is not an error, because clients may connect by host name.
 pub fn doubt(config: &Config) -> Result<Option<String>, Failure> {
     match (&config.api_tls, &config.api_address) {
         (Some(tls), Address::Ip(address)) if !address.ip().is_unspecified() => {
@@ -199,7 +202,7 @@ fn server_name(host: &str) -> Result<ServerName<'_>, Error> {
     ServerName::try_from(host).map_err(|_| Error::General(format!("{host:?} is no host name")))
 }
 
-/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
+/// Returns the host of `HOST:PORT`, without the brackets of an IPv6 address.
 pub fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').filter(|(_, port)| !port.contains(']'));
     host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
@@ -233,7 +236,7 @@ fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
     format!("{setting}: {}: {why}", certificate.display())
 }
 
-/// For a client of the API that trusts one authority.
+/// Builds the TLS configuration for an API client that trusts the authority in the file `trusted`.
 pub fn client(trusted: &Path) -> io::Result<Arc<ClientConfig>> {
     let authority = authority(trusted).map_err(|error| io::Error::other(error.to_string()))?;
     let config = ClientConfig::builder_with_provider(provider())

@@ -3,7 +3,8 @@
 use super::tls::host_of;
 use std::net::IpAddr;
 
-/// Whether a page with this `Origin` header is listed, or comes from this machine.
+/// Returns whether a page with this `Origin` header is in `listed` or is served from a loopback
+/// address.
 pub fn allows_origin(listed: &[String], origin: &str) -> bool {
     let is_listed = listed.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(origin));
     let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));

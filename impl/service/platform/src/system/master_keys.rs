@@ -25,7 +25,7 @@ pub enum OpenError {
     Damaged,
 }
 
-/// The bytes of a new key.
+/// Returns the random bytes for a new key.
 pub fn new_secret() -> io::Result<[u8; 32]> {
     let mut secret = [0; 32];
     fill_random(&mut secret).map(|()| secret)
@@ -73,17 +73,17 @@ impl MasterKeys {
         &self.keys[0]
     }
 
-    /// The current key comes first.
+    /// Returns all keys, the current one first.
     pub fn all(&self) -> &[Key] {
         &self.keys
     }
 
-    /// The ids of all keys, the current one first.
+    /// Returns the ids of all keys, the current one first.
     pub fn ids(&self) -> Vec<String> {
         self.keys.iter().map(|it| it.id().to_string()).collect()
     }
 
-    /// Says what the file holds, for an error about a key that it lacks.
+    /// Describes which keys the file holds, for an error about a key that it lacks.
     pub fn mismatch(&self) -> String {
         format!("{} holds the wrong key ({})", self.path.display(), self.ids().join(", "))
     }

@@ -19,7 +19,8 @@ pub(crate) fn cores() -> usize {
     cores.and_then(Result::ok).map_or(1, usize::from)
 }
 
-/// Prints a line on standard output. The reader may have closed the pipe, and that is no reason to stop.
+/// Prints a line to standard output. Errors are ignored, because the process should keep running if
+/// the reader has closed the pipe.
 pub fn print(line: &str) {
     write_line(&mut io::stdout(), line);
 }
@@ -42,7 +43,7 @@ pub fn create_private_files() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// How many files the store may have open.
+/// Returns how many files the store may have open.
 pub fn store_files() -> u64 {
     let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
     STORE_FILES_MAX.min(limit / DESCRIPTORS_PER_STORE_FILE)
@@ -77,17 +78,19 @@ pub fn client_connections(groups: u32, regions: usize, threads: usize) -> Result
     Ok(connections.min(CONNECTIONS_MAX))
 }
 
-/// Whether a path leads to something other than a regular file, such as a pipe.
+/// Returns whether a path leads to something other than a regular file, such as a pipe.
 pub fn is_special_file(path: &Path) -> bool {
     simulated().is_none() && std::fs::metadata(path).is_ok_and(|it| !it.is_file())
 }
 
-/// Gives the files of a directory that root has made to the user who owns the directory, once this is dropped. A service
-/// that runs as that user could not read them otherwise. It does nothing unless this process runs as root.
+/// A guard that, when dropped, gives the files that root has created in a directory to the
+/// directory's owner. A service that runs as that user could not read them otherwise. The guard
+/// does nothing unless this process runs as root.
 pub struct ReturnToOwner(Option<(PathBuf, u32, u32)>);
 
 impl ReturnToOwner {
-    /// If the directory is gone, the owner of its nearest parent counts.
+    /// Creates the guard for a directory. If the directory does not exist, the owner of its nearest
+    /// existing ancestor is used.
     pub fn of(directory: &Path) -> Self {
         let is_root = simulated().is_none() && geteuid().is_root();
         let directory = std::path::absolute(directory).ok().filter(|_| is_root);

@@ -13,7 +13,7 @@ impl Random {
         Self(Cell::new(u64::from_le_bytes(Self::secret())))
     }
 
-    /// Bytes straight from the operating system, fit for secrets.
+    /// Returns random bytes directly from the operating system. They are suitable for secrets.
     pub fn secret<const N: usize>() -> [u8; N] {
         let mut bytes = [0; N];
         fill_random(&mut bytes).expect("the system has random numbers");
@@ -28,12 +28,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// So many random numbers.
+    /// Returns `N` pseudorandom numbers.
     pub fn numbers<const N: usize>(&self) -> [u64; N] {
         std::array::from_fn(|_| self.next())
     }
 
-    /// So many random bytes.
+    /// Returns `N` pseudorandom bytes.
     pub fn bytes<const N: usize>(&self) -> [u8; N] {
         let mut bytes = [0; N];
         for chunk in bytes.chunks_mut(8) {

@@ -10,7 +10,8 @@ use std::io;
 use std::rc::Rc;
 use tokio::task::{JoinHandle, JoinSet, LocalSet};
 
-/// As much as the main thread usually has, so that a request needs no more on either.
+/// The stack size of new threads. It equals the usual size for the main thread, so that a request
+/// that fits on one fits on the other.
 pub const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a task on this thread.
@@ -18,7 +19,8 @@ pub fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     tokio::task::spawn_local::<LocalBoxFuture<()>>(Box::pin(task))
 }
 
-/// Runs a task, and all that it spawns, on a new thread. A simulated process has only one, which runs them too.
+/// Runs a task, and all tasks that it spawns, on a new thread. A simulated process has only one
+/// thread, so there the task runs on the current one.
 pub fn spawn_thread(
     name: &str,
     task: impl FnOnce() -> LocalBoxFuture<()> + Send + 'static,
@@ -55,7 +57,8 @@ pub fn spawn_until_stopped(
     });
 }
 
-/// Runs futures at the same time, and returns their results in order. Dropping the call cancels them.
+/// Runs futures concurrently, and returns their results in order. Dropping the returned future
+/// cancels them.
 pub async fn concurrently<T: 'static>(
     mut futures: Vec<impl Future<Output = T> + 'static>,
 ) -> Vec<T> {

@@ -65,7 +65,7 @@ fn error_of(denials: Vec<Denial>) -> ApiError {
     }
 }
 
-/// Executes a request, through admission control if that is on. It reads items through `router`.
+/// Executes a request, through admission control if it is enabled. Items are read through `router`.
 pub async fn execute(
     admission: Option<&Rc<Admission>>,
     service: &Service,
@@ -146,7 +146,8 @@ impl Admission {
         }
     }
 
-    /// `None` for a request that uses no capacity or that its table will refuse.
+    /// Returns the claims of a request, or `None` if the request uses no capacity or its table will
+    /// refuse it.
     async fn claims(&self, request: &Request) -> Result<Option<Vec<Claim>>, ApiError> {
         let (mut all, mut fits) = (Vec::new(), request.capacity().is_some());
         for (part, access) in request.accesses().enumerate() {
@@ -366,7 +367,8 @@ impl Admission {
     }
 }
 
-/// Returns the accounts of an answer, and leaves in it only what the client asked for.
+/// Returns the consumed capacity that an answer reports, and leaves in the answer only the part
+/// that the client asked for.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers have no accounts")]
 fn accounts_of(answer: &mut Answer, wanted: ReturnCapacity) -> Vec<Consumed> {
     let shown = |all: &[Consumed]| -> Vec<Consumed> {

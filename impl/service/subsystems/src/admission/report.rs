@@ -39,31 +39,31 @@ pub struct SourceReport {
     pub table: String,
     pub index: Option<String>,
     pub on_demand: bool,
-    /// Among how many key ranges the capacity is divided.
+    /// The number of key ranges among which the capacity is divided.
     pub ranges: usize,
-    /// Since the first request, and at most a day.
+    /// The length of the observed period, which begins with the first request and is at most a day.
     pub observed_seconds: f64,
     pub read: TrafficReport,
     pub write: TrafficReport,
     pub largest_item_bytes: usize,
     pub compared_puts: u64,
     pub ascending_puts: u64,
-    /// Queries and scans of each of a table's indexes.
+    /// The number of queries and scans of each of the table's indexes.
     pub index_reads: BTreeMap<String, u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TrafficReport {
-    /// Units per second.
+    /// The capacity limit, in units per second.
     pub limit: f64,
     pub operations: u64,
     pub consumed: f64,
     pub throttled: f64,
     pub throttled_operations: u64,
-    /// Consumed units per second: on average, and in the busiest minute.
+    /// The average units consumed per second. `peak` is the same rate in the busiest minute.
     pub average: f64,
     pub peak: f64,
-    /// Counted up to [`DISTINCT_KEYS_MAX`].
+    /// The number of distinct partition keys, counted up to [`DISTINCT_KEYS_MAX`].
     pub distinct_keys: usize,
     pub hottest_keys: Vec<KeyReport>,
 }
@@ -72,7 +72,7 @@ pub struct TrafficReport {
 pub struct KeyReport {
     /// The partition key; absent for a client that may not see keys.
     pub key: Option<String>,
-    /// Its part of the recent offered load, from 0 to 1.
+    /// The key's share of the recent offered load, from 0 to 1.
     pub share: f64,
     pub throttled_operations: u64,
 }
@@ -83,7 +83,7 @@ fn ratio(part: u64, whole: u64) -> f64 {
 }
 
 impl Report {
-    /// The report of a node without admission control.
+    /// Returns the report of a node that runs without admission control.
     pub fn off() -> Self {
         Self { version: 1, mode: "off".to_owned(), silent_nodes: Vec::new(), tables: Vec::new() }
     }
@@ -102,7 +102,8 @@ impl Admission {
         usages
     }
 
-    /// The usage of all nodes together, of one table or of all.
+    /// Collects the usage from all nodes and merges it into a report, for the table `only` or for
+    /// all tables.
     pub async fn report(self: &Rc<Self>, only: Option<&str>, shows_keys: bool) -> Report {
         let is_wanted =
             |it: &&Rc<Table>| only.is_none_or(|only| it.sources[0].table.as_str() == only);

@@ -14,7 +14,7 @@ use ringleader_table::request::Operation;
 const PAGE_LENGTH: u8 = 100;
 
 impl Admission {
-    /// Creates a table that is within the quotas.
+    /// Creates a table, after checking it against the quotas.
     pub async fn create_table(
         &self,
         table: (TableDefinition, TableOptions),
@@ -27,7 +27,7 @@ impl Admission {
         answer
     }
 
-    /// Changes a table, within the quotas and the limits on changes.
+    /// Changes a table, after checking the quotas and the limits on changes.
     pub async fn update_table(&self, change: &TableChange) -> Result<Vec<u8>, ApiError> {
         let switched = self.check_change(change).await?;
         let answer = self.service.update_table(change).await;

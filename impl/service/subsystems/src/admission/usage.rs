@@ -20,7 +20,8 @@ const HALF_LIFE_MINUTES: u64 = 5;
 const HISTORY_MINUTES: u64 = 24 * 60;
 /// Distinct keys are counted up to this many.
 pub const DISTINCT_KEYS_MAX: usize = 64;
-/// A new key is compared with the one so many puts earlier, so that concurrent writers still look ordered.
+/// The distance, in puts, between the keys that are compared to detect ascending keys. Comparing
+/// distant puts lets the keys of concurrent writers still look ordered.
 const ORDER_DISTANCE: usize = 16;
 const LABEL_LENGTH_MAX: usize = 128;
 

@@ -101,12 +101,13 @@ impl Backups {
         Some(self.ask_coordinator(&Request::Api { operation, body }).await.map(String::into_bytes))
     }
 
-    /// The state of all archived tables and jobs, as JSON.
+    /// Returns the state of all archived tables and jobs, as JSON.
     pub async fn report(&self) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Report).await
     }
 
-    /// Begins or finds the restore of a source in the archive, and describes its job in JSON.
+    /// Starts a disaster restore, or finds the one that was started earlier, and describes its job
+    /// in JSON.
     pub async fn revive(&self, request: Revival) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Revive(request)).await
     }
@@ -124,7 +125,9 @@ impl Backups {
         Ok(())
     }
 
-    /// Waits briefly for a deletion that waits for the archive. The coordinator would find it later by itself.
+    /// If the deletion of a table is waiting for the archive, notifies the coordinator and waits
+    /// briefly for the deletion. Without this call, the coordinator would still find the deletion
+    /// later.
     pub async fn await_deletion(&self, name: &TableName) {
         let wait = async {
             let table = self.service.table(name, Consistency::Strong).await.ok()?.description().id;

@@ -158,8 +158,9 @@ impl Coordinator {
         }
     }
 
-    /// Shows that the archive takes files. It is created only while the ledger refers to no file, because otherwise
-    /// the right one is not mounted.
+    /// Prepares the archive, which also checks that it is writable. A missing archive is created
+    /// only if the backup catalog refers to no files. Otherwise a missing archive means that the
+    /// right one is not mounted.
     pub(super) async fn prepare_archive(&self) -> Result<(), ringleader_archive::Error> {
         let archive = self.backups.archive()?;
         if self.ledger.documents().refers_to_files() {

@@ -135,7 +135,8 @@ impl Backups {
     pub fn write_metrics(&self, page: &mut Page) {
         let Some(coordinator) = self.coordinator.borrow().upgrade() else { return };
         let (documents, now_ms) = (coordinator.ledger.documents(), unix_ms());
-        // A deleted table may still have files when another has its name.
+        // Leave out deleted tables, which may still have files after another table has taken their
+        // name.
         let current =
             documents.tables.values().filter(|it| it.guard.is_some() || it.recovery_days.is_some());
         let tables: std::collections::BTreeMap<_, _> =

@@ -24,9 +24,9 @@ pub(super) const SILENT_REGION_MAX: Duration = Duration::from_secs(2);
 /// How long a router caches the names of regions that it got from the nodes.
 const NAMES_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// The layers above, which know about clients and policies.
+/// The interface to the higher layers, which handle clients and policies.
 pub trait Host {
-    /// Decides a petition by this region's policies, and audits it.
+    /// Authorizes another region's request against this region's policies, and audits it.
     fn judge<'a>(&'a self, petition: &'a Petition) -> LocalBoxFuture<'a, Result<(), ApiError>>;
 
     /// Authorizes a request on behalf of a region that cannot be asked, using only the user's
@@ -44,7 +44,7 @@ pub trait Host {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Asker {
     pub region: String,
-    /// The user and its policies, as JSON. The root has none.
+    /// The user and its policies, as JSON, or `None` for the root.
     pub user: Option<String>,
     pub access_key: Option<String>,
     pub address: IpAddr,
@@ -117,7 +117,8 @@ impl Global {
         }
     }
 
-    /// The names of the other regions. A server without the setting `regions` asks the nodes.
+    /// Returns the names of the other regions. A server without the setting `regions` gets them
+    /// from the nodes.
     pub async fn other_regions(&self) -> Result<BTreeSet<String>, ApiError> {
         if !self.links.regions.is_empty() {
             return Ok(self.links.regions.keys().cloned().collect());

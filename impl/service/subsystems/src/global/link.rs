@@ -30,7 +30,8 @@ use tokio_rustls::rustls::pki_types::ServerName;
 pub const ROUTE: &str = "/ringleader/replication";
 pub const SIGNATURE: &str = "x-ringleader-signature";
 
-/// Marks a refusal whose body a node has written. Any other body may come from a proxy, and repeat secrets.
+/// The header that marks a refusal as written by a node. The body of any other error response is
+/// not shown, because it may come from a proxy and repeat secrets.
 pub const REFUSAL: &str = "x-ringleader-refusal";
 
 /// The maximum number of batches of records in memory for one region. The remaining connections

@@ -29,7 +29,7 @@ fn denied(cause: &str) -> ApiError {
 }
 
 impl Global {
-    /// Checks the header of a message.
+    /// Verifies the signature header of a request. Also fails if this region is cut off.
     pub fn admit(&self, header: Option<&HeaderValue>) -> Result<Signature, ApiError> {
         let signature = Signature::verify(
             &self.links.keys.borrow(),

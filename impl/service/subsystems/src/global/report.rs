@@ -137,7 +137,7 @@ impl Global {
         join_all(nodes.map(|it| ask(it.id))).await
     }
 
-    /// The sums over all nodes.
+    /// Returns the replication report, with the lags combined over all nodes.
     pub async fn report(&self) -> Value {
         let (answers, mut sums) = (self.ask_nodes(false).await, Lags::new());
         let silent_nodes = answers.iter().filter(|it| it.is_none()).count();

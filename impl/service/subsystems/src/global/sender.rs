@@ -109,7 +109,8 @@ impl Global {
         running: &Running,
         peer: MemberId,
     ) -> Result<(), ApiError> {
-        // What a pass sends is at least as old as its job.
+        // The items that a pass sends are at least as old as its job, so count the lag from the
+        // job's start.
         running.oldest_ms.update(|it| it.or(Some(ringleader_platform::clock::unix_ms())));
         let receipt =
             self.deliver(job, running, peer, Read::Pass(job.replica.clone(), peer)).await?;

@@ -31,7 +31,7 @@ pub(super) struct Hold {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Switch {
-    /// Stop all replication to and from the region. It goes on serving clients.
+    /// Stop all replication to and from the region. The region continues to serve clients.
     Cut,
     /// Answer clients with status 503. Replication continues.
     Evacuate,
@@ -48,8 +48,8 @@ impl Global {
         self.service.registry.version(EVACUATED) > 0
     }
 
-    /// Whether clients have to wait, because this server has started or was paused, and so may have missed an evacuation.
-    /// The first call that finds this begins the wait.
+    /// Returns whether clients have to wait because this server may have missed an evacuation, for
+    /// example after a start or a pause. The first call that detects this starts the wait.
     pub fn holds_clients(&self) -> bool {
         if self.links.regions.is_empty() {
             return false;
@@ -82,7 +82,8 @@ impl Global {
         }
     }
 
-    /// When this returns, the nodes that answer have made the switch. Routers follow within two seconds.
+    /// Sets or clears a switch. By the time this returns, every reachable node has applied the
+    /// change. Routers follow within two seconds.
     pub async fn switch(&self, switch: Switch) -> Result<(), PutError> {
         let registry = &self.service.registry;
         registry.refresh().await.then_some(()).ok_or(PutError::Unavailable)?;

@@ -38,7 +38,8 @@ const PEERS_MAX: usize = 4;
 /// The maximum number of nodes whose findings are quoted in one problem.
 const QUOTED_MAX: usize = 5;
 
-/// Reads and checks all that the next start of this process would, and returns its configuration. It changes nothing.
+/// A function that reads and checks everything that the next start of this process would, and
+/// returns the configuration. It has no side effects.
 pub type Load = Arc<dyn Fn() -> Result<Config, Failure> + Send + Sync>;
 
 /// The rehearsals of a process.
@@ -57,7 +58,8 @@ pub(super) struct Rehearsals {
 }
 
 impl Monitor {
-    /// Rehearses the start of this process from now on. `running` is the configuration in use.
+    /// Starts the task that periodically rehearses the start of this process. `running` is the
+    /// configuration in use.
     pub fn rehearse_starts(&self, running: &Config, load: Load) {
         let (rehearsals, node) = (Rc::clone(&self.rehearsals), self.node.clone());
         self.notices.watch(Condition::StartFails, &rehearsals, |it| it.obstacle.borrow().clone());

@@ -18,7 +18,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The store has this empty record from its first start until it has received its copies.
+/// The key of an empty record that marks a store as new. It exists from the store's first start
+/// until the store has received its replicas.
 pub const NEW_STORE: &[u8] = b"cnew";
 
 /// The pause between two checks grows from `PAUSE_MIN` to `PAUSE_MAX`.
@@ -52,7 +53,8 @@ impl Monitor {
         }
     }
 
-    /// Why the node is not ready, after a short wait if it is still starting.
+    /// Checks whether the node is ready, after a short wait if it is still starting. The error says
+    /// why it is not ready.
     pub async fn await_readiness(&self) -> Result<(), String> {
         if self.awaited.borrow().is_some() {
             // Ignore a timeout: `readiness` then reports what the node is waiting for.

@@ -169,7 +169,8 @@ impl Survey {
         ends.collect()
     }
 
-    /// Why a node must not be stopped now. `None` if the cluster has no such node.
+    /// Returns the reasons why a node must not be stopped now, or `None` if the cluster has no such
+    /// node.
     pub fn reasons_to_keep(&self, node: NodeId) -> Option<Vec<String>> {
         let (mut reasons, counted) = (Vec::new(), self.census.nodes.get(&node));
         if self.control_plane == ControlPlane::Down {

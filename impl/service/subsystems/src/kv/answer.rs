@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Reply {
     pub status: u16,
-    /// JSON.
+    /// The JSON body.
     pub body: String,
-    /// The fields of the body that are repeated in headers.
+    /// The body's `context` field. This field and `guarantee` are repeated in headers.
     pub context: Option<String>,
     pub guarantee: Option<String>,
 }
@@ -38,7 +38,7 @@ impl Reply {
         }
     }
 
-    /// An error with a code for programs and a message for people.
+    /// Returns an error reply with a machine-readable code and a human-readable message.
     pub fn error(status: u16, code: &'static str, message: impl Into<String>) -> Self {
         Problem::new(status, code, message).into()
     }

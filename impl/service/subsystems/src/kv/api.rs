@@ -30,7 +30,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// The longest body.
+    /// The maximum length of a request's body.
     pub const BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 }
 

@@ -6,7 +6,7 @@ use super::membership::waits_for;
 use serde_json::{Value, json};
 
 impl Kv {
-    /// The status as JSON. A router has none.
+    /// Returns the status as JSON, or `None` on a router.
     pub fn status(&self) -> Option<Value> {
         let driver = self.local.as_ref()?.driver.borrow();
         let (peer, stats) = (driver.peer(), driver.stats());

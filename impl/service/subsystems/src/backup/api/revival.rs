@@ -31,11 +31,11 @@ const SETTINGS: &str = "Settings";
 pub struct Revival {
     /// The id of a backup or a series.
     pub source: String,
-    /// For a series: a round, and a time in its window.
+    /// The round and the time within its window to restore, if the source is a series.
     pub point: Option<(u64, u64)>,
     pub target: TableName,
     pub has_settings: bool,
-    /// The recovery period, if the source does not tell it.
+    /// The recovery period to use if the source does not record one.
     pub recovery_days: Option<u64>,
 }
 
