@@ -261,5 +261,9 @@ impl Clock {
     fn jump(&mut self, shown: i64, now: i64) {
         let trusted = self.doubt.map_or(self.offset, |it| it.offset);
         *self = Self { doubt: doubt_of(trusted, shown, now), ..Self::new(shown) };
+        debug_assert!(
+            self.doubt.is_none_or(|it| it.offset < self.offset && now < it.at),
+            "CLOCK-2: a hold-down period does not hold back expiry"
+        );
     }
 }

@@ -120,6 +120,10 @@ impl Sampler {
         self.seen += 1;
         self.recent += 1;
         let arrival = self.seen;
+        debug_assert!(
+            (self.samples.len() as u64) < self.seen,
+            "the sample has more keys than were seen"
+        );
         let sample = || Sample { arrival, token, rest: rest.to_vec() };
         if self.samples.len() < SAMPLES_MAX {
             self.samples.push(sample());

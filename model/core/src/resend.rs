@@ -86,6 +86,10 @@ impl<A> Sessions<A> {
             self.floor = floor;
         }
         self.last.insert(session, (sequence, answer));
+        debug_assert!(
+            self.last.len() <= self.capacity.max(1),
+            "the session table exceeds its capacity"
+        );
     }
 }
 

@@ -305,6 +305,10 @@ impl Coordinator {
 
     fn finish(&mut self, waiting: Parts, decision: Decision) {
         debug_assert!(self.decision.is_none_or(|it| it == decision), "TXN-1: the decision changes");
+        debug_assert!(
+            waiting.without(self.parts) == Parts::default(),
+            "TXN-1: an unknown part is finished"
+        );
         self.decision = Some(decision);
         self.step = if waiting != Parts::default() {
             Step::Finish(waiting, decision)

@@ -172,7 +172,7 @@ impl Nodes {
     }
 }
 
-/// Gives a replica an input, and checks what its leadership keeps for lasting learners.
+/// Gives a replica an input, and checks what its leadership keeps for permanent learners.
 fn step(state: &mut State<Managing>, at: u8, input: Input<Group<Content>>) {
     let Some(raft) = &mut state.nodes.all[usize::from(at)].raft else { return };
     let (start, gives_up) =

@@ -115,6 +115,7 @@ impl Overlay {
             changed.item = if matches!(choice, Choice::New(_)) { new } else { old };
             (changed.choice, changed.unix_ms) = (Some(choice), unix_ms);
         }
+        debug_assert_eq!(self.keys.is_empty(), self.bytes == 0, "the overlay miscounts its memory");
         self.bytes += changed.weight(&key);
         self.keys.insert(key, changed);
         while self.bytes > CHANGED_FILES_MAX * file_bytes()

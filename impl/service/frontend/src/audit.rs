@@ -234,6 +234,7 @@ impl AuditLog {
         self.queue.borrow_mut().drain(..length);
         self.stored_bytes.set(files.bytes());
         self.dropped.update(|it| it + dropped);
+        debug_assert!(*self.written.borrow() <= queued, "the count of durable records went back");
         self.written.send_replace(queued);
         Ok(files)
     }

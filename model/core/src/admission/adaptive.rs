@@ -32,5 +32,6 @@ pub fn allocate(total: u64, wants: &[u64]) -> Vec<u64> {
             high = middle - 1;
         }
     }
+    debug_assert!(fits(low), "ADMIT-4: the shares exceed the rate");
     wants.iter().map(|want| rate(*want, low)).collect()
 }

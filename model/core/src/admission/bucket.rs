@@ -84,6 +84,10 @@ impl Bucket {
 
     /// Removes tokens, going into debt if there are too few.
     pub fn charge(&mut self, tokens: u64) {
+        debug_assert!(
+            self.level <= i128::from(self.depth) * SCALE,
+            "ADMIT-1: a bucket holds more than its depth"
+        );
         self.level -= i128::from(tokens) * SCALE;
     }
 

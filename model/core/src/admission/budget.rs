@@ -238,6 +238,10 @@ impl Budget {
         let is_global = self.plan.mode == Mode::Global;
         let is_whole_table = is_global || self.is_saturated || self.partitions.len() == 1;
         let at = position(&self.partitions, token);
+        debug_assert!(
+            self.partitions[at].range.contains(token),
+            "ADMIT-3: another partition is charged"
+        );
         let Partition { share, limit, demand, hot_periods, .. } = &mut self.partitions[at];
         let pool = if is_global { &mut self.table } else { share };
         pool.refill(now);

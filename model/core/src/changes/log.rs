@@ -64,6 +64,10 @@ impl ChangeLog {
             }
             self.needed = self.next;
         }
+        debug_assert!(
+            self.delivered <= self.needed && self.needed <= self.next,
+            "the undelivered records are not within the log"
+        );
         Stamp { sequence, unix_ms: self.unix_ms }
     }
 

@@ -143,6 +143,10 @@ impl Agent {
     /// Builds the next report. If a report is lost, the planner notices the gap in the sequence
     /// numbers when the following one arrives.
     pub fn report(&mut self) -> NodeReport {
+        debug_assert!(
+            self.statistics.0.len() == self.statistics.1.len(),
+            "the queue and the set of statistics differ"
+        );
         self.sequence += 1;
         let (mut replicas, mut gone) = (Vec::new(), Vec::new());
         for _ in 0..REPLICAS_PER_REPORT {

@@ -229,6 +229,7 @@ impl Planner {
         let mut orders: BTreeMap<NodeId, Vec<Step>> = BTreeMap::new();
         for _ in 0..GROUPS_PER_PLAN {
             let Some(group) = self.due.pop_first() else { break };
+            debug_assert!(self.steps.is_empty(), "steps of another group are left over");
             self.decide(group);
             for (node, step) in self.unsent_steps(group) {
                 orders.entry(node).or_default().push(step);

@@ -280,6 +280,7 @@ impl Peer {
     }
 
     fn enter(&mut self, layout: Arc<Layout>) {
+        debug_assert!(self.layout.epoch <= layout.epoch, "KV-5: the epoch goes back");
         let nodes = layout.nodes();
         let own = nodes.binary_search(&self.config.node).ok();
         let mut gossip = Gossip::new(own, nodes.len(), Gossip::convergence_rounds(nodes.len()));

@@ -82,6 +82,7 @@ impl Peer {
         });
         let seen = record.object.clock.last(last.actor).max(context.last(last.actor));
         let dot = Dot { counter: last.counter.max(seen) + 1, ..last };
+        debug_assert!(!record.object.clock.contains(dot), "KV-1: a dot is issued twice");
         record.issued = Some(dot);
         dot
     }

@@ -240,6 +240,10 @@ impl Outbox {
     pub fn fork(&self) -> Self {
         let mut child = self.clone();
         child.shed(0);
+        debug_assert!(
+            child.needed_from() == child.next,
+            "a child needs records that stay with its parent"
+        );
         child
     }
 

@@ -53,6 +53,7 @@ impl Durability {
     /// Allocates the number of a new I/O that truncates the log after `kept` and then appends
     /// entries up to `end`.
     pub(super) fn issue_append(&mut self, kept: LogIndex, end: LogIndex) -> IoNumber {
+        debug_assert!(kept <= end, "an append ends before the entries that it keeps");
         self.end = self.end.min(kept);
         for pending in &mut self.pending {
             pending.end = pending.end.min(kept);
@@ -73,6 +74,7 @@ impl Durability {
         assert!(io <= self.issued, "the driver persisted I/O {} of {}", io.0, self.issued.0);
         self.persisted = self.persisted.max(io);
         while let Some(done) = self.pending.front().filter(|append| append.io <= io) {
+            debug_assert!(self.end <= done.end, "a completed I/O lowers the durable end");
             self.end = done.end;
             self.pending.pop_front();
         }

@@ -47,6 +47,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Starts an election in the next term. Vote requests wait until the hard state is durable.
     pub(super) fn campaign(&mut self, why: Campaign, effects: &mut Effects<Self>) {
+        debug_assert!(
+            !self.is_leader() && !self.is_log_replica(),
+            "PULL-1: a leader or a log replica campaigns"
+        );
         self.enter(self.term.next());
         self.vote = Some(self.config.id);
         let vote_io = self.write_hard_state(effects);
@@ -121,6 +125,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Becomes leader and starts probing the peers' logs.
     fn lead(&mut self, effects: &mut Effects<Self>) {
+        debug_assert!(
+            self.vote == Some(self.config.id),
+            "ELECTION-2: a leader has not voted for itself"
+        );
         let progress = Progress::unknown(self.log.last());
         let peers = self.peers().map(|peer| (peer, progress)).collect();
         // Any earlier leader's lease has expired or was given up.
@@ -158,6 +166,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Enters a term and resets the pre-vote state. The wait for an earlier lease still applies.
     fn enter(&mut self, term: Term) {
+        debug_assert!(term > self.term, "ELECTION-1: the term does not grow");
         self.term = term;
         self.time.heard_until = Deadline::OVER;
         self.time.polls = 0;

@@ -1,19 +1,19 @@
-//! Lasting learners: permanent non-voting replicas, which receive the log for as long as the driver
+//! Permanent learners: permanent non-voting replicas, which receive the log for as long as the driver
 //! lists them.
 //!
-//! Lasting learners are not part of any configuration, so elections and commits do not depend on
+//! Permanent learners are not part of any configuration, so elections and commits do not depend on
 //! them. The driver keeps their list in its replicated state, and gives it to each new leader. To
-//! the leader, a lasting learner is a peer that is neither a voter nor being added.
-//! [`Change::Add`](super::Change::Add) promotes a lasting learner like any other learner.
+//! the leader, a permanent learner is a peer that is neither a voter nor being added.
+//! [`Change::Add`](super::Change::Add) promotes a permanent learner like any other learner.
 //!
 //! Source: Ongaro's dissertation (2014), section 4.2.1, which uses non-voting members only to catch up.
 //!
 //! Invariants:
-//! * `LEARNER-1` a lasting learner never leads. Leadership is not transferred to it, and the driver withholds its
+//! * `LEARNER-1` a permanent learner never leads. Leadership is not transferred to it, and the driver withholds its
 //!   election timer unless [`Group::may_be_voter`].
-//! * `LEARNER-2` a leader keeps the entries that a lasting learner needs next, until the driver gives up on that
+//! * `LEARNER-2` a leader keeps the entries that a permanent learner needs next, until the driver gives up on that
 //!   learner.
-//! * `LEARNER-3` a membership change leaves the lasting learners in place.
+//! * `LEARNER-3` a membership change leaves the permanent learners in place.
 
 use super::{Group, Progress, Role};
 use crate::ids::{LogIndex, ReplicaId};
@@ -33,7 +33,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         peers.filter(|&peer| !voters.contains(peer) && promoted != Some(peer)).collect()
     }
 
-    /// Sets the lasting learners that this leader replicates to, and returns whether the set
+    /// Sets the permanent learners that this leader replicates to, and returns whether the set
     /// changed. Voters and the replica that is being added are ignored in `wanted`. The call does
     /// nothing on a replica that is not the leader, so the driver repeats it after each election.
     pub fn set_lasting_learners(
@@ -70,7 +70,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.voters().contains(self.config.id) || is_undecided
     }
 
-    /// Returns the index after which this leader keeps its log for a lasting learner (`LEARNER-2`).
+    /// Returns the index after which this leader keeps its log for a permanent learner (`LEARNER-2`).
     /// Returns `None` if the learner has not answered yet, or needs entries that are already
     /// trimmed.
     #[must_use]
@@ -79,7 +79,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         (needed > LogIndex::ZERO && needed >= self.log.start().index).then_some(needed)
     }
 
-    /// Forgets a lasting learner's progress, and trims the log as if that learner had never answered.
+    /// Forgets a permanent learner's progress, and trims the log as if that learner had never answered.
     pub(super) fn give_up_on_learner(&mut self, learner: ReplicaId, effects: &mut Effects<Self>) {
         let progress = Progress::unknown(self.log.last());
         if let Role::Leader(leader) = &mut self.role {

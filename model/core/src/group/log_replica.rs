@@ -147,6 +147,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if self.is_later_than_ours(log_end) {
             self.take_entries(prev.index, entries, effects);
             self.commit = self.commit.max(commit.min(end.index));
+            debug_assert!(self.commit <= self.log.last(), "COMMIT: a pull commits beyond the log");
             self.apply_committed(effects);
             if end.index < log_end.index {
                 self.arm_election(effects);

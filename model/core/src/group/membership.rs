@@ -337,8 +337,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             Change::Add(replica) | Change::AddLog(replica) => {
                 let progress = Progress::unknown(self.log.last());
                 if let Role::Leader(leader) = &mut self.role {
+                    debug_assert!(
+                        leader.learner.is_none(),
+                        "an add replaces another, whose request is never answered"
+                    );
                     leader.learner = Some(Learner { id, change, replica });
-                    // A lasting learner keeps its progress.
+                    // A permanent learner keeps its progress.
                     leader.peers.entry(replica).or_insert(progress);
                 }
                 self.start_peer(replica, effects);
@@ -375,6 +379,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 
     fn append_members(&mut self, id: RequestId, next: Membership, effects: &mut Effects<Self>) {
+        debug_assert!(
+            self.members_are_committed(),
+            "MEMBER-1: a second configuration is in flight"
+        );
         let index = self.log.last().next();
         let kept = self.lasting_learners().iter().fold(next.voters, ReplicaSet::with);
         self.end_lease();

@@ -39,7 +39,7 @@
 //! * `READ-2` an eventual read returns what some committed prefix of the log wrote.
 //! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) a pre-vote precedes an election.
 //! * `LEASE-1`, `LEASE-2` (`lease`) while a lease holds, no replica leads a later term.
-//! * `LEARNER-1` to `LEARNER-3` (`learners`) a lasting learner receives the log and never leads.
+//! * `LEARNER-1` to `LEARNER-3` (`learners`) a permanent learner receives the log and never leads.
 //! * `TRANSFER-1` (`transfer`) leadership is transferred only to a peer that holds the whole log,
 //!   and (`TRANSFER-2`) only when every client write is answered.
 

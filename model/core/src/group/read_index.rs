@@ -134,6 +134,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return;
         }
         let reads = &mut leader.reads;
+        debug_assert!(reads.round.is_none(), "READ-1: a round in flight is replaced");
         reads.last_round += 1;
         let confirmed = ReplicaSet::default().with(self.config.id);
         let waiting = core::mem::take(&mut reads.waiting);
@@ -192,6 +193,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if let Some(round) =
             leader.reads.round.take_if(|it| Quorum::Commit.is_met(it.confirmed, voters))
         {
+            debug_assert!(
+                round.index <= self.commit,
+                "READ-1: the commit index fell during a round"
+            );
             for id in round.reads {
                 effects.push(Effect::Ask(Ask::ReadReady { id, index: round.index }));
             }

@@ -140,6 +140,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return;
         }
         let indexes = (last.0 + 1..=last.0 + entries.len() as u64).map(LogIndex);
+        debug_assert!(
+            writes.back().is_none_or(|&(index, _)| index <= last),
+            "open writes are out of log order"
+        );
         writes.extend(indexes.zip(ids));
         self.write_entries(last, entries, effects);
         for peer in self.peers() {
@@ -149,6 +153,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Appends an entry of our own term to our own log.
     pub(super) fn write_own(&mut self, payload: Payload<C>, effects: &mut Effects<Self>) {
+        debug_assert!(
+            self.is_leader() && self.gives_way_to().is_none(),
+            "TRANSFER-1: an entry is appended without leading, or during a transfer"
+        );
         let entry = Entry { term: self.term, payload };
         self.write_entries(self.log.last(), vec![entry], effects);
     }
@@ -316,6 +324,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return;
         }
         self.commit = self.commit.max(commit.min(verified));
+        debug_assert!(self.commit <= self.log.last(), "COMMIT: an append commits beyond the log");
         let acknowledged = Message::Appended { term: self.term, matched: verified };
         effects.send(from, acknowledged, self.disk.everything());
         self.report_checkpoint(effects);
@@ -494,6 +503,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 effects.push(Effect::Ask(Ask::AnswerFrom { id, index }));
             }
         }
+        debug_assert!(upto <= self.log.last(), "APPLY-1: applying beyond the log");
         self.applying = upto;
         effects.push(Effect::Ask(Ask::Apply { upto }));
         self.advance_transfer(effects);

@@ -285,6 +285,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if self.is_log_replica() {
             self.log.release(end.index);
         }
+        debug_assert!(end.index <= self.commit, "SNAPSHOT-1: an uncommitted entry is trimmed");
         self.log.trim(end.index);
         let io = self.disk.issue();
         effects.push(Effect::Write { io, write: Write::Trim { upto: end.index } });
@@ -369,6 +370,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// entry. Only the commit index advances.
     fn skip_snapshot(&mut self, from: ReplicaId, mark: SnapshotMark, effects: &mut Effects<Self>) {
         self.commit = self.commit.max(mark.end.index);
+        debug_assert!(
+            self.commit <= self.log.last(),
+            "COMMIT: a skipped snapshot commits beyond the log"
+        );
         if matches!(self.snapshots.incoming, Some(Incoming::Staging { .. })) {
             self.snapshots.incoming = None;
         }
@@ -390,6 +395,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if !wanted || old {
             return;
         }
+        debug_assert!(
+            self.applying < mark.end.index,
+            "SNAPSHOT-2: a snapshot would undo applied entries"
+        );
         self.log.install(mark);
         let io = self.disk.issue_append(LogIndex::ZERO, mark.end.index);
         effects.push(Effect::Write { io, write: Write::Install { mark } });
@@ -429,6 +438,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             && mark.end.index == index
         {
             self.snapshots.incoming = None;
+            debug_assert!(
+                self.snapshots.checkpointed <= index,
+                "SNAPSHOT-1: the checkpoint goes back"
+            );
             self.snapshots.checkpointed = index;
             self.applying = self.applying.max(index);
             self.report_checkpoint(effects);

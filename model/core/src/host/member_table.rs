@@ -35,7 +35,7 @@ const SKIPPED_VERSIONS: u64 = 1 << 32;
 pub enum Standing {
     /// A voter.
     Voter,
-    /// A lasting learner.
+    /// A permanent learner.
     Learner,
     /// A member that is being removed.
     Leaving,
@@ -171,6 +171,10 @@ impl MemberTable {
             None => {
                 let slot = self.free_slots().iter().next().ok_or(EditRefusal::NoFreeSlot)?;
                 self.version += 1;
+                debug_assert!(
+                    !self.founders.contains(slot) && !self.held_back.contains_key(&slot),
+                    "SLOT-1: a slot is reused too early"
+                );
                 self.listed.insert(node, (Member::new(slot, node, store, self.version), standing));
             }
         }
@@ -253,6 +257,10 @@ impl MemberTable {
 
     fn drop_member(&mut self, node: NodeId, index: LogIndex) {
         let (member, _) = self.listed.remove(&node).expect("only a listed member is dropped");
+        debug_assert!(
+            !self.held_back.contains_key(&member.slot),
+            "SLOT-1: a listed member had a held-back slot"
+        );
         self.former.insert(node);
         if self.slots.contains(member.slot) {
             self.held_back.insert(member.slot, index);

@@ -78,6 +78,7 @@ impl Descriptor {
             return Err(SplitRefusal::Epoch);
         }
         let (left, right) = self.range.split_after(last).ok_or(SplitRefusal::EmptyHalf)?;
+        debug_assert!(left.is_followed_by(right), "OWNER-1: the halves overlap or leave a gap");
         let epoch = self.epoch.next();
         Ok((Self::new(left, epoch), Self::new(right, epoch)))
     }

@@ -58,6 +58,7 @@ impl Owners {
         for first in [Some(range.first()), after].into_iter().flatten() {
             self.by_first.insert(first, self.at(first));
         }
+        debug_assert!(self.by_first.contains_key(&Token(0)), "MAP-1: the first token has no owner");
         let mut is_new = false;
         for (_, owner) in self.by_first.range_mut(range.first()..=range.last()) {
             if owner.0 < epoch {

@@ -202,6 +202,10 @@ impl PlannerState {
                 }
                 self.overview.borrow_mut().merge(changes.unwrap_or_default());
                 self.committed.set(planned_on + 1);
+                debug_assert!(
+                    self.overview.borrow().revision <= self.committed.get(),
+                    "CONTROL-1: nodes could cache an uncommitted change"
+                );
                 self.progress.notify_waiters();
                 for (node, orders) in &plan.orders {
                     assert_eq!(orders.revision, planned_on + 1, "CONTROL-1: uncommitted orders");
@@ -248,6 +252,10 @@ impl PlannerState {
         let result = change(&mut self.planner.borrow_mut());
         self.follow_settings();
         let revision = self.planner.borrow().pending_revision();
+        debug_assert!(
+            revision >= self.committed.get(),
+            "the planner is behind its committed state"
+        );
         self.work.notify_one();
         // Wait even for a refusal, because it may be based on an update that is not committed yet.
         while self.committed.get() < revision {

@@ -232,6 +232,11 @@ impl Registry {
             store.request_flush();
             self.0.node.wake_store();
         }
+        debug_assert_eq!(
+            self.0.overview.borrow().revision,
+            revision,
+            "the published revision is not the cache's"
+        );
         self.0.revision.send_replace(revision);
     }
 

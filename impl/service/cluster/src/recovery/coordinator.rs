@@ -184,6 +184,13 @@ impl Coordinator<'_> {
     /// Returns the leader of each group that has a survivor. If some groups have no leader yet,
     /// takes the next steps toward electing one and returns `Unfinished`.
     async fn elect<'s>(&mut self, survey: &'s Survey) -> Result<Leaders<'s>, Unfinished> {
+        debug_assert!(
+            self.doubted
+                .keys()
+                .chain(self.recreated.keys())
+                .all(|it| self.attempt.rewound.contains(it)),
+            "a group that may have lost entries still takes writes"
+        );
         let (mut leaders, mut waiting, mut steps) = (Leaders::new(), Vec::new(), Vec::new());
         for (&id, group) in &survey.groups {
             let is_doubted = group.latest_term() <= self.doubted.get(&id).copied();

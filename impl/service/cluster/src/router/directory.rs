@@ -77,6 +77,10 @@ impl Router {
         spawn(async move {
             router.learn_routes(&table, id, &answer.await);
             sleep(PAUSE).await;
+            debug_assert!(
+                router.0.looking_up.borrow().contains(&id),
+                "two lookups of a table overlap"
+            );
             router.0.looking_up.borrow_mut().remove(&id);
         });
     }

@@ -86,6 +86,10 @@ impl Drop for SessionGuard {
     /// session's next command has a higher sequence number, so the group applies the earlier
     /// command either before the next one or never.
     fn drop(&mut self) {
+        debug_assert!(
+            !self.link.free_sessions.borrow().contains(&self.session),
+            "two commands have used one session at the same time"
+        );
         self.link.free_sessions.borrow_mut().push(self.session);
     }
 }

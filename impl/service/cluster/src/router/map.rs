@@ -66,6 +66,10 @@ impl Router {
         let home = usize::try_from(group.0).ok().and_then(|number| self.0.homes.get(number));
         let maps = self.0.maps.borrow();
         let known = home.or_else(|| maps.partition(group).map(|it| it.1));
+        debug_assert!(
+            known.is_none_or(|it| it.group == group),
+            "a cached link leads to another group"
+        );
         known.map_or_else(|| Rc::new(Link::new(self.node(), group, &[])), Rc::clone)
     }
 

@@ -115,6 +115,11 @@ impl Router {
         let mut answer = None;
         if !needs_leader {
             let (found, positions) = self.ask_group(link, read, &tables, consistency).await?;
+            debug_assert_eq!(
+                positions.len(),
+                tables.len(),
+                "a table would escape the check of the session token"
+            );
             let is_allowed = positions.iter().all(|it| tracker.allows(*it));
             answer = (is_allowed || !has_items(&found)).then_some((found, positions));
         }

@@ -227,6 +227,11 @@ fn part_bytes_max() -> usize {
 }
 
 fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Writes> {
+    debug_assert_eq!(
+        tables.values().map(Vec::len).sum::<usize>(),
+        groups.len(),
+        "a write of the batch would be dropped"
+    );
     let (mut parts, mut groups) = (BTreeMap::<_, Writes>::new(), groups.into_iter());
     for (table, writes) in tables {
         for (write, group) in writes.into_iter().zip(&mut groups) {

@@ -62,6 +62,10 @@ impl Cache {
             }
         }
         unread.extend(left.into_iter().map(|(wanted, key)| (wanted.table, key)));
+        debug_assert!(
+            unread.len() + found.values().map(Vec::len).sum::<usize>() <= count,
+            "a key is both answered and unprocessed"
+        );
         if let Some(error) = failure.filter(|_| unread.len() == count) {
             return Err(error);
         }

@@ -127,6 +127,10 @@ impl Cache {
         };
         let reading = reading.boxed_local().shared();
         let weak = reading.downgrade().expect("it has not been polled");
+        debug_assert!(
+            self.fills.borrow().get(&wanted.key).is_none_or(|it| it.number < number),
+            "a fill replaces a later one"
+        );
         self.fills.borrow_mut().insert(wanted.key.clone(), Fill { number, claim, reading: weak });
         reading
     }

@@ -74,6 +74,10 @@ impl Cache {
             _ => (None, false),
         };
         let answer = self.at_tables(&self.service.router, request).await;
+        debug_assert!(
+            items.len() <= 1 || (sent.is_none() && !returns_item),
+            "the item of a single write would be stored under one of several keys"
+        );
         match &answer {
             Ok(Answer::UpdateItem(written)) if returns_item => {
                 writing.stored = written.attributes.clone().map(|it| Content::Item(Some(it)));

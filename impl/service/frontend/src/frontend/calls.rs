@@ -90,6 +90,7 @@ impl Writes {
             open.push(None);
             open.len() - 1
         });
+        debug_assert!(open[number].is_none(), "two pending writes have the same number");
         open[number] = Some(write);
         number as u64
     }

@@ -103,6 +103,10 @@ pub(super) struct Unsent {
 impl Drop for Unsent {
     fn drop(&mut self) {
         for counter in &self.counters {
+            debug_assert!(
+                counter.load(Relaxed) >= self.bytes,
+                "more unsent bytes are released than were counted"
+            );
             counter.fetch_sub(self.bytes, Relaxed);
         }
     }

@@ -279,6 +279,10 @@ impl<'a> Conversation<'a> {
                 (begun, shared) = (start, None);
             }
         }
+        debug_assert!(
+            self.open.len() <= NATIVE_REQUESTS_MAX,
+            "a connection has too many open requests"
+        );
         if self.last != before {
             // Restart the deadline, because any incomplete request in the buffer is a new one.
             self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
@@ -469,6 +473,7 @@ impl<'a> Conversation<'a> {
     }
 
     fn reply<Stored: serde::Serialize>(&mut self, number: u64, answer: &NativeAnswer<Stored>) {
+        debug_assert!(self.open.contains_key(&number), "a request is answered twice");
         if let Some(open) = self.open.remove(&number) {
             self.answer(open, answer);
         }

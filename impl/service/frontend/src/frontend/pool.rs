@@ -61,6 +61,10 @@ impl Pool {
     }
 
     fn take_now(self: &Arc<Self>, parties: &[Party], units: usize) -> Option<Room> {
+        debug_assert!(
+            parties.iter().enumerate().all(|(at, it)| !parties[..at].contains(it)),
+            "a party would be charged twice"
+        );
         let mut state = self.state();
         let left = state.free.checked_sub(units)?;
         if parties

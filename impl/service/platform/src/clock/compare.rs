@@ -122,6 +122,10 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         votes.extend(vote.map(|it| (peer, it)));
         update(|keeper, moment| keeper.hear(&mut comparison, vote, moment));
         note_disagreement(node, &votes);
+        debug_assert!(
+            votes.iter().filter(|it| it.0 == peer).count() <= 1,
+            "a peer's clock counts twice"
+        );
     }
     update(|keeper, moment| keeper.conclude(&comparison, moment));
     note_disagreement(node, &votes);

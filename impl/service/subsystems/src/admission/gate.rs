@@ -34,6 +34,10 @@ struct Denial {
 
 impl Claim {
     fn slot(&self) -> &Rc<Slot> {
+        debug_assert!(
+            self.source.slot(self.access, self.token).range.contains(self.token),
+            "a claim would be charged to the lease of another key range"
+        );
         self.source.slot(self.access, self.token)
     }
 
@@ -105,6 +109,10 @@ impl Admission {
             let Some(reason) = denial.reason.as_ref().filter(|_| request.is_transaction()) else {
                 return Err(error_of(vec![denial]));
             };
+            debug_assert!(
+                claims.is_sorted_by_key(|it| it.part),
+                "the last claim is not of the last part"
+            );
             let parts = 0..=claims.last().map_or(0, |claim| claim.part);
             return Err(ApiError::throttled_transaction(
                 parts.map(|part| (part == denial.part).then_some(reason)),
@@ -174,6 +182,11 @@ impl Admission {
                 None => needs.push((claim, claim.estimate)),
             }
         }
+        debug_assert_eq!(
+            needs.iter().map(|it| it.1).sum::<u64>(),
+            claims.iter().map(|it| it.estimate).sum::<u64>(),
+            "the tokens taken differ from the estimates that are settled later"
+        );
         for (at, (claim, cost)) in needs.iter().enumerate() {
             let Err(cause) = self.take(claim.slot(), *cost).await else { continue };
             for (taken, cost) in &needs[..at] {
@@ -195,6 +208,7 @@ impl Admission {
     ) -> Result<Answer, ApiError> {
         let wanted =
             request.capacity_mut().map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
+        debug_assert!(wanted.is_some(), "an admitted request would report no cost");
         let mut answer = self.service.execute_through(router, request).await;
         match &mut answer {
             Ok(answer) => {
@@ -220,6 +234,10 @@ impl Admission {
 
     /// Divides what each table and index consumed among its claims, in proportion to their estimates.
     fn charge_all(self: &Rc<Self>, claims: &[Claim], consumed: &[Consumed]) {
+        debug_assert!(
+            claims.windows(2).all(|it| it[0].access == it[1].access),
+            "one total would be divided between reads and writes"
+        );
         let weight = |claim: &Claim| claim.estimate.max(1);
         let mut totals: BTreeMap<_, u64> = BTreeMap::new();
         for claim in claims {
@@ -311,6 +329,7 @@ impl Admission {
             let throttled = self.admit_each(writes, claims_of, (&mut claims, &mut denials)).await;
             left.extend((!throttled.is_empty()).then(|| (name.clone(), throttled)));
         }
+        debug_assert_eq!(left.is_empty(), denials.is_empty(), "a throttled write has no denial");
         batch.tables.retain(|_, writes| !writes.is_empty());
         if batch.tables.is_empty() {
             return Err(error_of(denials));

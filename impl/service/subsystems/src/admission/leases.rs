@@ -80,6 +80,10 @@ impl Admission {
             if u128::from(now.0 - begun.0) > self.wait_max().as_micros() {
                 return Err(Cause::Unavailable);
             }
+            debug_assert!(
+                slot.lease.borrow().pending().is_some(),
+                "no refill would wake this request"
+            );
             slot.answered.notified().await;
             now = self.now();
         }
@@ -115,6 +119,11 @@ impl Admission {
                         let (this, slot) = (Rc::clone(&this), Rc::clone(&slot));
                         spawn(async move { _ = this.tell_leader(&slot, ask.debt, grant).await });
                     }
+                    debug_assert_eq!(
+                        slot.lease.borrow().pending(),
+                        Some(&ask),
+                        "two refills of a lease overlap"
+                    );
                     slot.lease.borrow_mut().receive(this.now(), &grant);
                     // Report any debt that arose during the call now, instead of waiting for the
                     // next request.

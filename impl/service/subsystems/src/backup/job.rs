@@ -328,6 +328,10 @@ impl Coordinator {
                 .sum();
             (progress.items, progress.bytes) =
                 (progress.items + rows.len() as u64, progress.bytes + bytes as u64);
+            debug_assert!(
+                reader.cursor().percent() >= progress.cursor.percent(),
+                "the cursor went back"
+            );
             (progress.cursor, progress.percent) =
                 (reader.cursor().clone(), reader.cursor().percent());
             if !matches!(job.kind, Kind::Restore) {
@@ -355,6 +359,10 @@ impl Coordinator {
         turn: &mut Turn<'_>,
     ) -> Result<bool, Error> {
         self.jobs.borrow_mut().insert(job.id.clone(), None);
+        debug_assert!(
+            progress.files >= job.progress.files && progress.items >= job.progress.items,
+            "a checkpoint would undo progress"
+        );
         let is_over = turn.is_over();
         if is_over || turn.stored.elapsed() >= CHECKPOINT_INTERVAL {
             self.update_job(job, &|job| job.progress = progress.clone()).await?;

@@ -61,6 +61,7 @@ impl Progress {
         (name, read): (&str, &mut (u64, u64)),
         rows: Vec<Row>,
     ) -> Vec<Entry> {
+        debug_assert!(self.row.0.as_str() <= name, "an import would count an earlier object again");
         if self.row.0 != name {
             (self.row, self.earlier_in_line) = ((name.to_owned(), 0), 0);
         }
@@ -262,6 +263,10 @@ impl Coordinator {
             while let Some(rows) = next {
                 let before = progress.items + progress.bad_rows;
                 let entries = progress.take_rows(job, (&file.name, &mut place), rows);
+                debug_assert!(
+                    passed + reader.offset <= total,
+                    "an import has read more than was listed"
+                );
                 progress.bytes = progress.bytes.max(passed + reader.offset);
                 progress.percent = progress.bytes * 100 / total.max(1);
                 let (loaded, read) = join(self.load(job, entries), reader.rows()).await;

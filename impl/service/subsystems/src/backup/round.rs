@@ -101,6 +101,7 @@ impl Coordinator {
         mut series: Series,
         task: &Task,
     ) -> Result<(), Error> {
+        debug_assert!(series.unpublished.is_none(), "the manifest of the last round would be lost");
         let (timeline, era) = (series.timeline, self.era());
         let waiting: Vec<_> = self
             .ledger

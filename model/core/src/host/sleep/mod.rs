@@ -144,7 +144,7 @@ impl<'a, C: Clone + Debug + Eq + Ord + Hash> Local<'a, C> {
         let (raft, end) = (self.raft, self.raft.log().end());
         let is_settled = end.term == raft.term() && raft.applying() == end.index;
         let is_changing = raft.learner().is_some() || raft.gives_way_to().is_some();
-        // Stay awake while there are lasting learners. Only voters are asked before sleeping, so a
+        // Stay awake while there are permanent learners. Only voters are asked before sleeping, so a
         // lagging learner would be left behind.
         let has_learners = raft.lasting_learners().size() > 0;
         self.leads() && is_settled && !is_changing && !raft.has_open_round() && !has_learners
@@ -440,6 +440,10 @@ impl Sleep {
         if self.trusted.remove(&group) {
             self.own.stamp.resignations += 1;
             self.own.resigned.push(group);
+            debug_assert!(
+                self.own.resigned.len() as u64 <= self.own.stamp.resignations,
+                "SLEEP-1: a beat lists more resignations than it counts"
+            );
             if self.own.resigned.len() > self.config.resignations_listed {
                 self.own.resigned.remove(0);
             }

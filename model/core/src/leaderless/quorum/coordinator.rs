@@ -79,6 +79,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
     fn next_stamp(&mut self, effects: &mut Effects<Self>) -> Stamp {
         self.used.stamp += 1;
         self.reserve(effects);
+        debug_assert!(self.used.stamp <= self.reserved.stamp, "STAMP-2: a stamp is not reserved");
         Stamp { counter: self.used.stamp, writer: self.config.id }
     }
 
