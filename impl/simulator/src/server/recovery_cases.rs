@@ -297,23 +297,28 @@ fn one_of_three_nodes_keeps_all_it_had_and_fences_the_other_two() {
     });
 }
 
+fn has_locks(machine: &Rc<Machine>) -> bool {
+    each_replica(machine, |_, it| it.state().tables().has_unfinished_transactions()).contains(&true)
+}
+
+/// Begins a transaction that writes these items of `large`, and waits until machine 0 holds one of its locks.
+async fn lock_items(case: &Case, items: Range<usize>) {
+    let puts: Vec<_> = items.map(|it| json!({ "Put": put_request("large", it) })).collect();
+    let request = json!({ "TransactItems": puts }).to_string();
+    let mut writer = Connections::new(&case.world, "client".to_owned());
+    tokio::task::spawn_local(async move {
+        writer.native(1, "TransactWriteItems", request.as_bytes()).await
+    });
+    until("an item is locked", || has_locks(&case.machines[0])).await;
+}
+
 #[test]
 fn an_interrupted_recovery_goes_on_and_releases_the_locks_of_open_transactions() {
     run(&[], false, |mut case| async move {
         case.put("large", OLD).await;
         sleep_ms(3_000).await;
-        let puts: Vec<_> = NEW.map(|it| json!({ "Put": put_request("large", it) })).collect();
-        let request = json!({ "TransactItems": puts }).to_string();
-        let mut writer = Connections::new(&case.world, "client".to_owned());
-        tokio::task::spawn_local(async move {
-            writer.native(1, "TransactWriteItems", request.as_bytes()).await
-        });
         let survivor = Rc::clone(&case.machines[0]);
-        let has_locks = |it: &Rc<Machine>| {
-            each_replica(it, |_, it| it.state().tables().has_unfinished_transactions())
-                .contains(&true)
-        };
-        until("an item is locked", || has_locks(&survivor)).await;
+        lock_items(&case, NEW).await;
         case.lose(&[1, 2], Sequel::Retire).await;
         assert!(has_locks(&survivor));
 
@@ -461,6 +466,10 @@ fn a_partition_that_is_about_to_start_does_not_count_as_lost() {
 pub(super) async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
     case.put("large", items).await;
     sleep_ms(2_000).await;
+    replace_and_recover(case).await
+}
+
+async fn replace_and_recover(case: &mut Case) -> Value {
     assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
     case.at = 1;
     supervisor::start(&case.world, Role::Joiner);
@@ -524,6 +533,21 @@ fn a_partitioned_table_is_set_aside_if_no_survivor_knows_of_its_deletion() {
         case.call("DeleteTable", &json!({ "TableName": "large" })).await;
         case.create_with("large", json!({ "StreamEnabled": false })).await;
         check_set_aside(case, 100..112).await;
+    });
+}
+
+#[test]
+fn a_table_that_is_set_aside_is_freed_of_its_locks() {
+    run(&[], false, |mut case| async move {
+        case.call("DeleteTable", &json!({ "TableName": "large" })).await;
+        case.create_with("large", json!({ "StreamEnabled": false })).await;
+        case.put("large", 100..112).await;
+        sleep_ms(2_000).await;
+        lock_items(&case, 100..112).await;
+        let plan = replace_and_recover(&mut case).await;
+        let aside = plan["set_aside_tables"].as_object().unwrap().keys().next().unwrap();
+        until("all locks are released", || !has_locks(&case.machines[0])).await;
+        case.put(aside, 100..112).await;
     });
 }
 

@@ -212,6 +212,12 @@ impl<E: Engine> Tables<E> {
         for (Committed { transaction, items, .. }, _) in self.open.commits.values() {
             all.insert(*transaction, Unfinished { items: items.clone(), is_committed: true });
         }
+        // A recovery may have renamed a table since its items were locked, and steps are routed by name.
+        for item in all.values_mut().flat_map(|it| &mut it.items) {
+            if let Some(table) = self.by_id(item.id) {
+                item.table.clone_from(&table.definition.name);
+            }
+        }
         all
     }
 }
