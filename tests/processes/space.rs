@@ -130,7 +130,7 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
         set_capacity(&cluster, id, bytes);
         cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], how].concat())
     };
-    let [_first, second, _third] = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
+    let [first, second, _third] = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
     fill(&cluster, "large");
     let join = ["--join", &cluster.peer_address(0)];
     let _small = start(small, RESERVE, &join);
@@ -149,6 +149,9 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
 
     // Without node 1 the groups need the full disk, so a node with room must take over while node 1 is away.
     second.stop();
+    // The restart brings a new planner, which has never heard from node 1.
+    first.stop();
+    let _first = start(0, 1 << 31, &[]);
     cluster.await_health(0, "writes are refused for a full disk");
     let _large = start(large, 1 << 31, &join);
     for number in 0..ITEMS {

@@ -87,7 +87,10 @@ impl Planner {
         // Revisit the group soon, because another node may gain room without any event that wakes
         // this group.
         self.wait(id);
-        let may_move = |it: &Member| !self.is_failed(id, it) && !self.has_pending_fork(id, it);
+        // A silent member's forks do not hold up the move. That member stays in the group, and a new planner would take
+        // all its forks for pending until the member reports again.
+        let is_forking = |it: &Member| self.is_working(id, it) && self.has_pending_fork(id, it);
+        let may_move = |it: &Member| !self.is_failed(id, it) && !is_forking(it);
         group.members().all(may_move)
             && self.place(id, group, leader, self.need_of_full(group, full))
     }
