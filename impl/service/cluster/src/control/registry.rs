@@ -332,7 +332,10 @@ impl Registry {
     fn marked(&self, request: &Request) -> Bytes {
         let is_cached = matches!(
             request,
-            Request::Report { .. } | Request::Refresh { .. } | Request::Put { .. }
+            Request::Report { .. }
+                | Request::ReportWithRoom { .. }
+                | Request::Refresh { .. }
+                | Request::Put { .. }
         );
         let mark = self
             .recorded()
