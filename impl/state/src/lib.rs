@@ -11,7 +11,7 @@
 //! | `82` | a [`ringleader_table::wire::v2::Command`] | 2 |
 //! | `83` | a [`ringleader_table::wire::v3::Command`] | 3 |
 //! | `84` | a [`ringleader_core::control::Update`] of the control plane | 3 |
-//! | `85` | a change that a restore makes | 4 |
+//! | `85` | a step of a recovery | 3 |
 //! | `87` | the length in milliseconds of a clock jump that is in its hold-down period, followed by a transaction's version 3 command | 7 |
 //!
 //! A query is either a version 1 read, or a version 2 or 3 read preceded by that version's tag

@@ -300,7 +300,7 @@ impl Seen {
             (None, Some(_)) => true,
             (Some(a), Some(b)) => match (write_of(a), write_of(b)) {
                 (Some(a), Some(b)) => a.precedes(b),
-                (None, _) | (_, None) => false, // Invented: another property speaks of that.
+                (None, _) | (_, None) => false, // No client wrote this value, which another property reports.
             },
         }
     }
