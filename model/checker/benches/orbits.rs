@@ -1,5 +1,7 @@
-//! Whether, in every quick model that is explored to its end, the orbits add up to the states that the engine and
-//! stateright count without symmetry. Too long for a test: many minutes, and gigabytes.
+//! Checks symmetry reduction on every quick model that is explored exhaustively: the sizes of the
+//! orbits must add up to the number of states that the engine and stateright count without
+//! symmetry. This is a benchmark rather than a test because it takes many minutes and gigabytes of
+//! memory.
 //!
 //! ```text
 //! cargo bench -p ringleader-checker --bench orbits
@@ -12,7 +14,8 @@ use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::protocol::Bounded;
 use ringleader_checker::{ladder, models, quorum_catalog};
 
-/// How many models were compared.
+/// Checks the orbits of each model that is expected to hold, and returns the number of models
+/// checked.
 fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
     let holding = entries.iter().filter(|it| it.expected.is_none());
     let sums: Vec<usize> = holding.map(orbits::add_up).collect();

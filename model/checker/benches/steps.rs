@@ -1,13 +1,15 @@
-//! How many steps a second the engine takes among three replicas, with symmetry, on all cores.
+//! Measures how many steps per second the engine takes in a model of three replicas, with symmetry
+//! reduction, on all cores.
 //!
 //! ```text
 //! GLIBC_TUNABLES=glibc.malloc.hugetlb=1 cargo bench -p ringleader-checker --bench steps
 //! ```
 //!
-//! The variable is what `model check` sets for itself.
+//! The environment variable turns on huge pages, as `model check` does for itself.
 //!
-//! Each round begins with a world that knows nothing: every step of a machine is worked out and timed. Only
-//! steps that lead to another state count. On a shared machine rounds differ by a factor of two.
+//! Each round starts with empty caches, so the time includes computing every step of a machine.
+//! Only steps that lead to a different state are counted. On a shared machine, rounds can differ by
+//! a factor of two.
 
 use ringleader_checker::engine::{Settings, explore};
 use ringleader_checker::ladder;

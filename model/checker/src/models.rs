@@ -7,13 +7,13 @@ use ringleader_engine::Tier;
 
 pub use ringleader_engine::check::Listed;
 
-/// Every model that has a name: those that hold, and those that must not.
+/// Returns every named model, both those that must hold and those that must fail.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Listed>> {
     [quick(), standard(), deep()].into_iter().flatten().collect()
 }
 
-/// The models of the `quick` tier, in the order in which they are run.
+/// Returns the models of the `quick` tier, in the order in which they run.
 #[must_use]
 pub fn quick() -> Vec<Box<dyn Listed>> {
     let holding = listed(group::catalog::quick()).chain(listed(quorum::catalog::quick()));
@@ -21,7 +21,7 @@ pub fn quick() -> Vec<Box<dyn Listed>> {
     holding.chain(listed(quorum::catalog::refuted())).collect()
 }
 
-/// The models of the `standard` tier: minutes.
+/// Returns the models of the `standard` tier, which takes minutes to run.
 #[must_use]
 pub fn standard() -> Vec<Box<dyn Listed>> {
     let others = listed(quorum::catalog::standard()).chain(listed(group::catalog::standard()));
@@ -32,7 +32,8 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
         .collect()
 }
 
-/// The models of the `deep` tier: minutes each. Those without a pinned count come last, because their size is not known.
+/// Returns the models of the `deep` tier, each of which takes minutes. Models without a pinned
+/// state count come last, because their size is unknown.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
     let mut models: Vec<_> = listed(group::catalog::deep()).chain(listed(ladder::deep())).collect();
@@ -41,13 +42,13 @@ pub fn deep() -> Vec<Box<dyn Listed>> {
     models
 }
 
-/// The models that hold, have this property, and fewer states than the model called `than`: by name, the
-/// smallest first. None if no model is called so.
+/// Returns the names of the models that hold, check `property`, and have fewer states than the
+/// model named `than`, smallest first. The list is empty if no model has that name.
 #[must_use]
 pub fn smaller(than: &str, property: &str) -> Vec<&'static str> {
     let mut models = all();
     let states = models.iter().find(|it| it.name() == than).map_or(0, |it| it.pinned());
-    // A model that must fail, or was never explored to the end, has no count.
+    // A model that must fail, or that has never been fully explored, has a pinned count of 0.
     models.retain(|it| (1..states).contains(&it.pinned()) && it.properties().contains(&property));
     models.sort_by_key(|it| it.pinned());
     models.iter().map(|it| it.name()).collect()

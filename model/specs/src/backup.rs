@@ -1,9 +1,12 @@
-//! The model of consistent backups. Two groups hold one item each. A transaction writes both, and single writes
-//! change either, at times that their proposers choose freely. Meanwhile the coordinator switches the journals on,
-//! runs its rounds and copies the items. After every step, each restorable time is restored. A round may fail: the
-//! coordinator is replaced before it commits the round, or it gives up on a group that does not answer.
+//! The model of consistent backups. Two groups hold one item each. A transaction writes both items,
+//! and single writes change either item, with timestamps that their proposers choose freely.
+//! Meanwhile the coordinator turns on the journals, runs its rounds and copies the items. After
+//! every step, the model restores every restorable point in time. A round may fail, because the
+//! coordinator is replaced before it commits the round or because it gives up on a group that does
+//! not answer.
 //!
-//! An item's value is the set of the writes that it has had. Each group is one atomic state.
+//! An item's value is the set of writes that have been applied to it. Each group is modeled as a
+//! single state that changes atomically.
 
 mod deletion;
 mod restore;
@@ -13,10 +16,12 @@ use crate::{Spec, Tier};
 use ringleader_core::backup::{Base, Choice, Clock, Timeline, commit_time, is_settled};
 use stateright::{Model, Property};
 
-/// The bit of the transaction in a value. The single writes have the next ones.
+/// The bit that represents the transaction in an item's value. The single writes use the following
+/// bits.
 const TRANSACTION: u8 = 1;
 
-/// A proposer's clock is behind every round's, or ahead of the first rounds'.
+/// The times that a proposer's clock may show: one behind every round, and one ahead of the first
+/// rounds.
 const PROPOSED: [u64; 2] = [0, 4];
 
 pub(crate) fn specs() -> Vec<Spec> {
@@ -94,12 +99,12 @@ struct Group {
     visit: Visit,
 }
 
-/// How far the current round is with a group.
+/// The progress of the current round in one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Visit {
     #[default]
     Due,
-    /// With or without a lock at that moment.
+    /// The group has been sealed. The flag says whether it held a lock at that moment.
     Sealed(bool),
     Archived,
 }
@@ -108,9 +113,9 @@ enum Visit {
 struct Write {
     old: u8,
     new: u8,
-    /// Its time, if a journal has it.
+    /// The write's timestamp, if the write was recorded in a journal.
     time: Option<u64>,
-    /// The round that has archived it.
+    /// The round that archived the write, if any.
     round: Option<u64>,
     group: usize,
 }
@@ -130,12 +135,13 @@ struct State {
     items: [Vec<Write>; 2],
     writes: u8,
     parts: [Part; 2],
-    /// The earliest time of the commit, and from the decision on its time.
+    /// The transaction's commit time. Before the decision, this is the earliest time at which it
+    /// may commit.
     commit_ms: u64,
     timeline: Timeline,
     /// The latest clock that the current round has seen.
     clock_ms: u64,
-    /// The timeline after each round that can restore something.
+    /// The timeline after each round from which something can be restored.
     rounds: Vec<Timeline>,
     copies: Vec<(Base, [Option<u8>; 2])>,
     failures: u8,
@@ -152,7 +158,8 @@ enum Action {
     Archive(usize),
     Copy(usize),
     EndRound,
-    /// Another coordinator repeats the round, whose uploads the ledger does not name.
+    /// A new coordinator repeats the round. The backup catalog does not refer to the uploads of the
+    /// failed attempt.
     Failover,
     /// The round ends without the groups that have not answered.
     EndPartialRound,
@@ -188,12 +195,13 @@ impl State {
         self.groups.iter_mut().for_each(|group| group.visit = Visit::Due);
     }
 
-    /// The coordinator's own clock stands still.
+    /// Returns the time that the current round is to seal. The coordinator's own clock stays at 0.
     fn target(&self) -> u64 {
         self.timeline.target(0)
     }
 
-    /// Each restorable time, with the values that a reader finds in the archive.
+    /// Returns each restorable time, with the values that a restore to that time reads from the
+    /// archive.
     fn restores(&self) -> impl Iterator<Item = (u64, [u8; 2])> {
         let first = self.rounds.first().and_then(|it| it.base).map_or(u64::MAX, |it| it.from_ms);
         (first..=self.timeline.sealed_ms)
@@ -282,7 +290,8 @@ impl Model for Backups {
             }
             Action::Finish => state.finish(1),
             Action::Split => {
-                // The round visits the child if its parent has not given its last answer yet.
+                // The current round still visits the child, unless it has already archived the
+                // parent.
                 let parent = state.groups[0];
                 let visit = if parent.visit == Visit::Archived { parent.visit } else { Visit::Due };
                 state.groups.push(Group { visit, ..parent });

@@ -1,7 +1,8 @@
 //! The models of a router's cache: one item, and a query that returns it.
 //!
-//! The table is a linearizable register whose versions count from 0. Each fill and each write reaches it at any moment
-//! between its beginning and its end, and a write of unknown outcome also later.
+//! The table is a linearizable register whose versions count from 0. Each cache fill and each write
+//! takes effect on the table at some moment between its start and its end. A write with an unknown
+//! outcome may also take effect later.
 
 use crate::{Spec, Tier};
 use ringleader_core::cache::{Cache, Claim, Entries, Entry, Scope};
@@ -10,7 +11,8 @@ use stateright::{Model, Property};
 
 type Version = u8;
 
-/// The keys. Each is its own hash, and the query's is that of the item's collection.
+/// The cache key of the item. `QUERY` is the key of the query. Each key serves as its own hash, and
+/// `QUERY` is also the hash of the item's collection.
 const ITEM: usize = 0;
 const QUERY: usize = 1;
 
@@ -105,9 +107,9 @@ struct Fill {
     key: usize,
     claim: Claim,
     found: Option<Version>,
-    /// The highest floors of the reads that wait for it.
+    /// The highest floors among the reads that are waiting for this fill.
     floors: Floors,
-    /// When it began, and how many writes had ended by then.
+    /// The time at which the fill began, and the number of writes that had ended by then.
     since: (u64, u8),
 }
 
@@ -118,15 +120,16 @@ struct State {
     /// When each version after the first was written.
     written_at: Vec<u64>,
     fills: Vec<Fill>,
-    /// Each with its version, once it is applied.
+    /// The writes in progress, each with its version once the table has applied it.
     writes: Vec<(Claim, Option<Version>)>,
-    /// Writes that have ended with an unknown outcome, and may yet be applied.
+    /// The number of writes that have ended with an unknown outcome and may still be applied.
     delayed: u8,
-    /// The latest version that this router has acknowledged, that it has called unknown, and that another has written.
+    /// The latest version that this router has acknowledged. `doubted` is the latest that it has
+    /// reported as unknown, and `foreign` is the latest that another router has written.
     acknowledged: Version,
     doubted: Version,
     foreign: Version,
-    /// The reads, writes and foreign writes that have begun.
+    /// The numbers of reads, writes and other routers' writes that have begun.
     begun: [u8; 3],
     ended_writes: u8,
     hits: u8,
@@ -142,7 +145,8 @@ enum Action {
     FillEnds(usize),
     Write,
     WriteArrives(usize),
-    /// With whether the router knows the new item, as after a put.
+    /// A write succeeds. The flag says whether the router knows the new item, as it does after a
+    /// put.
     WriteSucceeds(usize, bool),
     WriteIsUnknown(usize),
     DelayedWriteArrives,
@@ -160,7 +164,8 @@ impl State {
         self.written_at.iter().filter(|it| **it <= time).map(|_| 1).sum()
     }
 
-    /// The versions below this one were replaced at least a TTL ago.
+    /// Returns the oldest version that the TTL allows a read to return. All older versions were
+    /// replaced at least a TTL ago.
     fn expired(&self) -> Version {
         self.now.checked_sub(TTL).map_or(0, |it| self.version_at(it))
     }
@@ -234,7 +239,8 @@ impl Model for Caching {
         for (at, fill) in state.fills.iter().enumerate() {
             actions.push(fill.found.map_or(Action::FillArrives(at), |_| Action::FillEnds(at)));
         }
-        // Nothing else can change what a read returns once the last one has begun, apart from making it newer.
+        // Once the last read has begun, only the fills need to finish. Any other action could only
+        // make a read's result newer.
         if reads == self.reads {
             return;
         }

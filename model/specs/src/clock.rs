@@ -1,6 +1,8 @@
-//! The model of a cluster's [`Clock`]. All machines are set to one wrong time and back, and they lose power.
+//! The model of a cluster's [`Clock`]. All machines may be set to the same wrong time and back
+//! again, and may lose power.
 //!
-//! The nodes act as one, so the model leaves out how they compare their clocks. The modules `peers` and `votes` model that.
+//! All nodes act as a single node, so this model does not cover how they compare their clocks. The
+//! modules `peers` and `votes` do.
 
 mod peers;
 mod votes;
@@ -43,7 +45,7 @@ pub(crate) fn specs() -> Vec<Spec> {
 
 struct Clocks;
 
-/// The monotonic clock shows the true time, so an offset is an error.
+/// The model's state. The monotonic clock shows the true time, so any nonzero offset is an error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     clock: Clock,
@@ -51,10 +53,10 @@ struct State {
     error: i64,
     /// The offset that the machines show: 0 or the error.
     shown: i64,
-    /// For how long running machines have shown the error.
+    /// The time for which running machines have shown the error.
     wrong_ms: i64,
     has_started_wrong: bool,
-    /// The whole days since the last step or outage, up to two.
+    /// The number of whole days since the last clock step or outage, capped at two.
     calm_days: u8,
     waits: u8,
     steps: u8,
@@ -69,7 +71,8 @@ enum Action {
 }
 
 impl State {
-    /// Whether data that must stay for another millisecond may be deleted.
+    /// Returns whether the cluster would delete data that is due to expire one millisecond from
+    /// now.
     fn expires_early(&self) -> bool {
         let expiry_ms = self.clock.expiry_ms((self.now + self.clock.offset()).unsigned_abs());
         may_discard(Ground::Expired { due_ms: self.now.unsigned_abs() + 1, expiry_ms })
@@ -134,7 +137,8 @@ impl Model for Clocks {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            // Machines that were all off have only their own clocks to go by.
+            // After an outage, the machines have only their own clocks to rely on, so they may
+            // start with the wrong time.
             Property::always("CLOCK-1", |_, state: &State| {
                 state.clock.offset() == 0
                     || state.wrong_ms >= STEP_HOLD_MS
@@ -151,7 +155,7 @@ impl Model for Clocks {
                 (state.clock.offset() >= 0 || may_date_early)
                     && (state.shown > 0 || !state.expires_early())
             }),
-            // Only a wrong time that the cluster has believed may outlast its correction.
+            // A wrong time may outlast its correction only if the cluster had accepted it.
             Property::always("CLOCK-6", |_, state: &State| {
                 state.shown != 0 || !(-DOUBT_MIN_MS..0).contains(&state.clock.offset())
             }),

@@ -1,8 +1,9 @@
 //! The model of the rules that move a leader away from a slow disk or a broken link.
 //!
-//! Three nodes hold one group. In each round every node takes a sample, and its announcement arrives in that round or
-//! the next. A transfer is one step, because Raft's own models cover it. The control plane may give the group to any
-//! node that it believes to be fit.
+//! Three nodes hold one group. In each round, every node samples its disk and links, and its
+//! announcement of the result arrives in that round or the next. A leadership transfer is a single
+//! step, because Raft's own models cover transfers. The control plane may move the leadership to
+//! any node that it believes to be healthy.
 
 use crate::{Spec, Tier};
 use ringleader_core::host::fitness::{Fitness, Gauge, Grade, Grading, Sample, Voter, successor};
@@ -14,7 +15,7 @@ const NODES: [u8; 3] = [0, 1, 2];
 const GRADING: Grading = Grading { strikes: 2, probation: 3 };
 const CHANGES_MAX: u8 = 4;
 
-/// After this many rounds without a change, all grades and announcements are final.
+/// The number of rounds without a change after which all health levels and announcements are final.
 const CALM_ROUNDS: u8 = GRADING.probation + 2;
 
 pub(crate) fn specs() -> Vec<Spec> {
@@ -48,9 +49,10 @@ struct State {
     /// Whether the link between nodes 0 and 1 is broken.
     is_broken: bool,
     disks: [Gauge; 3],
-    /// Both ends of the link take the same samples.
+    /// The gauge of the link between nodes 0 and 1. One gauge is enough, because both ends take the
+    /// same samples.
     link: Gauge,
-    /// What the others know of each node.
+    /// The health of each node, as the other nodes know it.
     known: [Fitness; 3],
     leader: u8,
     changes: u8,
@@ -60,7 +62,8 @@ struct State {
     /// Whether there was a transfer although the disks have never differed, and the link was never broken.
     has_moved_in_vain: bool,
     have_differed: bool,
-    /// For each disk that has failed, the quick rounds that are missing from its probation.
+    /// For each disk that has failed, the number of quick rounds that it still needs to complete
+    /// its probation.
     owed: [u8; 3],
 }
 
@@ -68,7 +71,7 @@ struct State {
 enum Action {
     SetDisks(u8),
     ToggleLink,
-    /// A round. The announcements of the nodes with these bits arrive one round late.
+    /// A round. The announcements of the nodes in this bit mask arrive one round late.
     Round(u8),
     Transfer,
     Balance(u8),
@@ -117,7 +120,8 @@ impl State {
         self.calm_rounds = (self.calm_rounds + 1).min(CALM_ROUNDS);
     }
 
-    /// Whether the leader is impaired although both quorums have quick disks and some node is not impaired.
+    /// Returns whether the leader is impaired although it need not be: enough nodes for both
+    /// quorums have quick disks, and some node is not impaired.
     fn is_led_badly(&self) -> bool {
         let is_impaired = |node| self.is_slow(node) || self.is_cut_off(node);
         let quick = NODES.into_iter().filter(|&node| !self.is_slow(node)).count();

@@ -1,5 +1,6 @@
-//! The model of a node that forgets data. It writes records, tells two peers that they are durable, and restarts
-//! from its disk, an old copy of it, an empty one or a repaired one. A record stands for a vote, an entry or a dot.
+//! The model of data-loss detection. A node writes records, tells two peers that they are durable,
+//! and then restarts from its own disk, an old copy of that disk, an empty disk or a repaired one.
+//! A record stands for a vote, a log entry or a dot.
 
 use crate::Spec;
 use ringleader_core::host::NodeId;
@@ -30,18 +31,19 @@ struct Forgetting;
 #[derive(Clone, Debug, Default, Hash)]
 struct Disk {
     runs: Runs,
-    /// No two records of an execution are equal.
+    /// The records on the disk. No two records of an execution are equal.
     log: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Peer {
     witness: Witness,
-    /// The records that the node has reported to it as durable.
+    /// The records that the node has reported to this peer as durable.
     relies_on: Vec<u8>,
-    /// Whether it takes the messages of the node's present run, once that has greeted it.
+    /// Whether the peer accepts messages from the node's current run. `None` until that run has
+    /// greeted the peer.
     listens: Option<bool>,
-    /// The present run has given up on it, and has not heard from it since.
+    /// Whether the node's current run has given up on this peer and has not heard from it since.
     is_unreachable: bool,
 }
 
@@ -52,7 +54,7 @@ struct State {
     witness: Witness,
     peers: [Peer; 2],
     writes: u8,
-    /// Also the id of the present run.
+    /// The number of restarts so far, which is also the id of the current run.
     restarts: u64,
     was_restored: bool,
 }
@@ -99,9 +101,11 @@ impl State {
             Source::OwnDisk => {}
             Source::OldCopy => self.disk = self.copy.clone()?,
             Source::EmptyDisk => self.disk = Disk::default(),
-            // A repair makes up for the old promises, which the model `repair` checks.
+            // A repair fulfills the node's earlier promises, as the model `repair` checks, so the
+            // peers can forget them.
             Source::Repair => {
-                // The clocks run backwards, so they do not order two repairs.
+                // Make the clock run backward, so that the order of two repairs cannot come from
+                // their timestamps.
                 let unix_ms = RESTARTS_MAX + 1 - self.restarts;
                 let epoch = self.peers.iter().map(|it| it.witness.next_epoch(NODE, unix_ms)).max();
                 self.disk = Disk { runs: Runs::default().renewed(epoch?), log: Vec::new() };

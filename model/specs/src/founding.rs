@@ -1,4 +1,5 @@
-//! The model of `ringleader init`. Each initiator follows an [`Attempt`], and the model stands for the sockets.
+//! The model of `ringleader init`. Each initiator runs an [`Attempt`], and the model takes the
+//! place of the sockets.
 //!
 //! A lock may time out or end with its node's process, and the initiator notices that only when it asks that node.
 //!
@@ -42,7 +43,8 @@ struct Founding {
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Node {
-    /// A process draws it at random, so only the order matters.
+    /// The incarnation of the node's process. A real process draws it at random, so only the order
+    /// of incarnations matters.
     incarnation: usize,
     locked_by: Option<usize>,
     has_founded: bool,
@@ -64,7 +66,8 @@ enum Action {
         initiator: usize,
         node: usize,
     },
-    /// The next confirmation, or the order. An attempt that ends may be followed by another.
+    /// The initiator sends its next confirmation, or the order to found the cluster. If its attempt
+    /// ends, it may start another.
     Ask {
         initiator: usize,
     },
@@ -94,7 +97,8 @@ impl Model for Founding {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        // The even numbers are left for a process that restarts.
+        // Use odd numbers, so that a restarted process can take an even number at any place in the
+        // order.
         let node = |at| Node { incarnation: 2 * at + 1, locked_by: None, has_founded: false };
         vec![State {
             nodes: std::array::from_fn(node),

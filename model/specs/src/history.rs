@@ -1,7 +1,9 @@
-//! The model of a cluster's [`History`]. The cluster goes back to a snapshot, is recovered, or is founded again by
-//! `init` under its old name. A cache, another cluster and an archive have each relied on what it has lost.
+//! The model of a cluster's [`History`]. The cluster is rolled back to a snapshot, is recovered, or
+//! is founded again by `init` under its old name. A cache, another cluster and an archive may each
+//! have relied on the data that the cluster then loses.
 //!
-//! The cluster is one state, so the model leaves out how a recovery chooses among replicas.
+//! The cluster is modeled as a single state, so the model does not cover how a recovery chooses
+//! among replicas.
 
 use crate::{Spec, Tier};
 use ringleader_core::control::{self, NodeInfo, NodeRecord, Overview, Record};
@@ -41,15 +43,16 @@ pub(crate) fn specs() -> Vec<Spec> {
 
 struct Histories;
 
-/// All that goes back together.
+/// The state of the cluster, all of which is rolled back together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Cluster {
     id: u64,
     control: control::State,
     history: History,
-    /// How many writes its tables hold. A write changes nothing in the control plane.
+    /// The number of writes that the cluster's tables hold. A write changes nothing in the control
+    /// plane.
     writes: u8,
-    /// The era in which the archive was last seen to hold no more than that.
+    /// The last era in which the archive was seen to hold no more writes than the cluster.
     matched: Era,
 }
 
@@ -60,12 +63,14 @@ struct State {
     snapshot: Option<Cluster>,
     cache: (Overview, Option<Mark>),
     is_cache_fresh: bool,
-    /// What the other cluster remembers, and how many writes it has seen confirmed.
+    /// The other cluster's record of this cluster. `relied_on` is the number of writes that it has
+    /// seen confirmed.
     known: Option<Acquaintance>,
     relied_on: u8,
     /// How many writes the archive holds.
     archived: u8,
-    /// The era in which the cluster runs since a rollback that nothing has revealed yet.
+    /// The cluster's era, if the cluster has been rolled back and nothing has revealed the rollback
+    /// yet.
     unnoticed: Option<Era>,
     has_discarded_last_copy: bool,
     has_taken_false_word: bool,
@@ -84,7 +89,9 @@ enum Action {
     Elect,
     TakeSnapshot,
     RollBack,
-    /// The snapshot stands for a survivor. The cache counts only if its node answers the survey.
+    /// The cluster is recovered from the snapshot, which stands for a surviving replica.
+    /// `has_cache` says whether the cache's node answers the survey, so that the recovery can use
+    /// the cache.
     Recover {
         has_cache: bool,
     },
@@ -94,7 +101,7 @@ enum Action {
     Vouch,
     Archive,
     SwitchArchiveOff,
-    /// A repair of a node whose store a group needs.
+    /// A repair is requested for a node whose store a group still needs.
     RepairLastCopy {
         is_answered: bool,
     },
@@ -124,7 +131,8 @@ impl State {
         self.elect();
     }
 
-    /// Returns whether the cluster answers a request with this mark. Otherwise the mark has begun an era.
+    /// Returns whether the cluster answers a request that carries this mark. If not, the mark has
+    /// revealed a rollback, and the cluster begins a new era.
     fn accepts(&mut self, mark: Option<Mark>) -> bool {
         let era = mark.and_then(|it| self.cluster.history.judge(self.revision(), it));
         era.map(|it| self.begin(it)).is_none()
@@ -228,7 +236,8 @@ impl Model for Histories {
                 next.recover(has_cache)?;
                 next.unnoticed = None;
             }
-            // No node or router talks to another cluster, and the archive's manifests name their own.
+            // Reset the cache and the archive too. No node or router talks to a different cluster,
+            // and the archive's manifests name the cluster that wrote them.
             Action::FoundAgain => {
                 next.cluster = Cluster { id: state.cluster.id + 1, ..Cluster::default() };
                 (next.snapshot, next.cache, next.archived, next.unnoticed) = Default::default();

@@ -5,7 +5,8 @@
 //! This crate depends only on the engine, so a change to a model here does not wait for the checker to compile.
 #![forbid(unsafe_code)]
 
-// For the tests that replay these models on the server. It is no part of the stable interface.
+// Public only for the tests that replay these models on the server. Not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod admission;
 mod backup;
@@ -14,7 +15,8 @@ mod changes;
 mod clock;
 mod cluster;
 mod control;
-// For the check that the peers refine their proved protocols. It is no part of the stable interface.
+// Public only for the check that the peers refine their proved protocols. Not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod dynamo;
 mod fitness;
@@ -24,35 +26,40 @@ mod global;
 mod history;
 mod member_changes;
 mod member_table;
-// For the check that splits refine their proved protocol. It is no part of the stable interface.
+// Public only for the check that splits refine their proved protocol. Not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod partition;
-// For the checker's catalog. It is no part of the stable interface.
+// Public only for the checker's catalog. Not part of the stable interface.
 #[doc(hidden)]
 pub mod pins;
-// For the check that Raft refines its proved protocol. It is no part of the stable interface.
+// Public only for the check that Raft refines its proved protocol. Not part of the stable
+// interface.
 #[doc(hidden)]
 pub mod production;
 mod rebuild;
 mod recovery;
 mod recovery_plan;
-// For the check that the rules of resending refine their proved protocol. It is no part of the stable interface.
+// Public only for the check that the rules of resending refine their proved protocol. Not part of
+// the stable interface.
 #[doc(hidden)]
 pub mod resend;
 mod routing;
 mod session_token;
 mod sleep;
-// For the check that the coordinator refines its proved protocol. It is no part of the stable interface.
+// Public only for the check that the coordinator refines its proved protocol. Not part of the
+// stable interface.
 #[doc(hidden)]
 pub mod transaction;
 
 pub use ringleader_engine::{Spec, Tier, generate, spec};
 
-// For the tests that replay this model on the tables. It is no part of the stable interface.
+// Public only for the tests that replay this model on real tables. Not part of the stable
+// interface.
 #[doc(hidden)]
 pub use changes::stream;
 
-/// Every model of this crate, of all tiers.
+/// Returns every model of this crate, in all tiers.
 #[must_use]
 pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[

@@ -1,5 +1,6 @@
-//! The model of pending membership changes: an operator promotes, demotes and removes three members and cancels those
-//! changes, in any order. The leader follows the member table late, so it may carry out a change that was cancelled.
+//! The model of pending membership changes. An operator promotes, demotes and removes three
+//! members, and cancels those changes, in any order. The leader lags behind the member table, so it
+//! may carry out a change that has already been canceled.
 
 use crate::Spec;
 use ringleader_core::host::NodeId;
@@ -29,7 +30,7 @@ struct Changing;
 struct State {
     table: MemberTable,
     voters: ReplicaSet,
-    /// The member that the leader has begun to add to the voters, or to take from them.
+    /// The member that the leader has begun to add to or remove from the voters.
     begun: Option<ReplicaId>,
     /// The members that Raft has removed while they were leaving.
     removed: ReplicaSet,

@@ -1,7 +1,7 @@
 //! The model of a group that manages its own members: real replicas, registries and member tables.
 //!
-//! Two founders have one slot to give. An operator adds a learner, promotes it and removes it, gives its slot to a second
-//! learner, and removes a founder.
+//! The group has two founders and one spare slot. An operator adds a learner, promotes it and
+//! removes it, then gives its slot to a second learner and removes a founder.
 
 use crate::cluster::{Bound, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World, config};
 use crate::{Spec, Tier};
@@ -109,13 +109,13 @@ impl Node {
         self.registry.record(GROUP).map(|it| it.config(&home()))
     }
 
-    /// The voters as of the last applied entry.
+    /// Returns the voters as of the last applied entry.
     fn voters(&self) -> ReplicaSet {
         let logged = self.raft.as_ref().and_then(|it| it.disk.log.members_at(self.state.index));
         logged.map_or(home().voters, |(_, members)| members.voters)
     }
 
-    /// Whether the log holds or begins with a configuration in which [`SLOT`] votes.
+    /// Returns whether the log contains or starts with a configuration in which [`SLOT`] votes.
     fn names_slot(&self) -> bool {
         self.raft.iter().any(|Raft { disk, .. }| {
             let indexes = (disk.log.start().index.0..=disk.log.last().0).map(LogIndex);
@@ -137,7 +137,7 @@ impl Nodes {
         self.all.iter().filter_map(|it| it.group()).any(|it| it.lasting_learners().size() > 0)
     }
 
-    /// The operator's next step, at a leader that has applied its whole log.
+    /// Returns the operator's next step. `leader` must have applied its whole log.
     fn next_step(&self, leader: &Node) -> Option<Event> {
         let (table, voters) = (&leader.state.table, leader.voters());
         let admit = |node, votes| Event::Propose(Edit::Admit { node, store: 0, votes });
@@ -172,7 +172,8 @@ impl Nodes {
     }
 }
 
-/// Gives a replica an input, and checks what its leadership keeps for lasting learners.
+/// Steps a replica with an input. If it is a leader, checks the properties that concern its
+/// permanent learners.
 fn step(state: &mut State<Managing>, at: u8, input: Input<Group<Content>>) {
     let Some(raft) = &mut state.nodes.all[usize::from(at)].raft else { return };
     let (start, gives_up) =
@@ -266,7 +267,7 @@ fn apply(state: &mut State<Managing>, at: u8, upto: LogIndex) {
         let entry = node.raft.as_ref().and_then(|it| it.disk.log.entry(node.state.index));
         let (payload, voters) = (entry.expect("it is in the log").payload, node.voters());
         if let Payload::Command(Content::Edit(edit)) = payload {
-            // The operator sees a refusal in the table.
+            // Ignore a refusal, because the operator can see it in the table.
             let _ = node.state.table.apply(node.state.index, edit, voters);
         }
         match applied.get(usize::try_from(node.state.index.0 - 1).expect("logs are short")) {
@@ -297,7 +298,8 @@ fn take_peer_list(state: &mut State<Managing>, at: u8, peers: &PeerList) {
     }
 }
 
-/// What a member does after each input: it follows its table, and as the leader spreads that.
+/// Does a member's work after each input: it adopts the peer list from its member table and, if it
+/// is the leader, sends that list to the other members.
 fn keep_up(state: &mut State<Managing>, at: u8, repeats: bool) {
     let node = &state.nodes.all[usize::from(at)];
     let (table, leads) = (node.state.table.clone(), node.group().is_some_and(Group::is_leader));

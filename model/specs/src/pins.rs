@@ -1,14 +1,14 @@
 //! The pinned numbers of states of all of Ringleader's models, including those of the checker's own catalog.
 //!
-//! A pin detects an accidental change of a protocol or its model. The pins stand in one file, so that
+//! A pin detects an accidental change of a protocol or its model. All pins are in one file, so that
 //! `cargo model check --repin` can rewrite them after a deliberate change.
 
 use crate::Spec;
 
-/// That file, from the root of the checkout.
+/// The path of the file with the pins, relative to the root of the checkout.
 pub const FILE: &str = "model/specs/pins.txt";
 
-/// The number of states of the model with this name, or 0 if they were not counted.
+/// Returns the pinned number of states of the named model, or 0 if it has no pin.
 ///
 /// # Panics
 ///
@@ -24,7 +24,7 @@ pub fn of(name: &str) -> usize {
         .unwrap_or_else(|_| panic!("{FILE}: {count:?} is no number of states"))
 }
 
-/// Gives a model its pin.
+/// Sets a model's number of states from its pin.
 pub(crate) fn pinned(mut spec: Spec) -> Spec {
     spec.states = of(spec.name);
     spec

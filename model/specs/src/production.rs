@@ -1,11 +1,14 @@
-//! One Raft group with the server's options, all at once: every replica runs [`Config::new`] unchanged.
+//! Models of one Raft group with all of the server's options at once: every replica runs
+//! [`Config::new`] unchanged.
 //!
-//! That is the leader's no-op, pipelining, trimming and snapshots, pre-vote, check-quorum and a lease. The other Raft
-//! models explore every schedule of a few of these. This one bounds the deviations, as the module `cluster` describes.
+//! Those options are the leader's no-op, pipelining, trimming and snapshots, pre-vote, check-quorum
+//! and leases. The other Raft models explore every schedule, but with only a few of the options.
+//! These models instead bound the number of deviations, as described in the module `cluster`.
 //!
-//! Time passes from one deadline of a lease, a promise or a pre-vote window to the next. The first leader's clock is a
-//! tenth slow and the others are a tenth fast, which is the drift that the defaults allow. Timers are not bound to
-//! their delays. A sync of the log is a packet from a node to itself, so it can be late, and a crash can precede it.
+//! Time jumps from one deadline to the next, where a deadline is the end of a lease, a promise or a
+//! pre-vote window. The first leader's clock is 10 % slow and the other clocks are 10 % fast, which
+//! is the drift that the defaults allow. Timers may fire regardless of their delays. A log sync is
+//! modeled as a packet from a node to itself, so it can be late, and a crash can precede it.
 
 mod observed;
 
@@ -25,24 +28,26 @@ use ringleader_core::quorum::ReplicaSet;
 use stateright::Property;
 use std::collections::VecDeque;
 
-/// The ticks that each clock counts in ten true ones.
+/// The number of ticks that each node's clock counts in ten ticks of true time.
 const RATES: [u64; 3] = [9, 11, 11];
-/// Beyond every deadline, in tens of true ticks.
+/// A time beyond every deadline, in units of ten true ticks.
 const HORIZON: u64 = 1 << 20;
-/// A leader sends no heartbeat that would begin a further round in its term, except to offer a snapshot.
+/// The number of confirmation rounds that a leader may start by heartbeat in one term. It may start
+/// more only to offer a snapshot.
 const ROUNDS_MAX: u64 = 1;
 const TERMS_MAX: u64 = 2;
 
 type State = cluster::State<Production>;
 
-/// A command is the number of its request.
+/// A command, represented by the id of its request.
 type Command = u64;
 
-/// The id of the request that changes the members. It has no command.
+/// The id of the request for a membership change, which has no command.
 const CHANGE: u64 = 3;
 
 struct Production {
-    /// What the hosts ask of the group: each at any moment, but in this order.
+    /// The requests that the hosts make of the group. Each may come at any moment, but they come in
+    /// this order.
     script: &'static [Event],
     /// Whether the states keep a [`Journal`].
     is_observed: bool,
@@ -58,7 +63,7 @@ enum Packet {
 enum Event {
     Timer(Timer),
     TimePasses,
-    /// Two writes, of which the second does not wait for the first.
+    /// Two pipelined writes: the second does not wait for the first.
     Writes,
     Read,
     /// The leader is asked to remove itself.
@@ -74,16 +79,16 @@ enum Event {
 #[derive(Clone, Debug, Hash)]
 struct Node {
     group: Group<Command>,
-    /// What a crash would leave, and what a sync would.
+    /// The state that would survive a crash. `written` is the state that a sync would make durable.
     disk: Shared<Durable<Command>>,
     written: Shared<Durable<Command>>,
-    /// The last write, and the messages that wait for it.
+    /// The number of the last write. `held` has the messages that are waiting for that write.
     issued: IoNumber,
     held: Vec<(ReplicaId, Message<Command>)>,
-    /// The state is the index of the last entry in it.
+    /// The index of the last applied entry, which stands for the whole state of the state machine.
     applied: LogIndex,
     checkpointed: LogIndex,
-    /// The requests that await an entry. A read has no command.
+    /// The requests that are waiting for an entry to be applied. A read has no command.
     awaiting: Vec<(LogIndex, Option<Command>)>,
 }
 
@@ -100,13 +105,13 @@ struct Nodes {
     all: [Shared<Node>; 3],
     cut_off: Option<u8>,
     committed: Vec<Committed<Command>>,
-    /// The last entry whose client has its answer.
+    /// The index of the last entry whose client has been answered.
     answered: LogIndex,
-    /// What that was when the read began.
+    /// The value that `answered` had when the read began.
     read_after: Option<LogIndex>,
-    /// How much of the script has happened.
+    /// The number of events of the script that have happened.
     position: usize,
-    /// What the last step has shown.
+    /// The situation that the last step reached, if any.
     shown: Option<Mark>,
     journal: Journal,
 }
@@ -120,7 +125,8 @@ impl Node {
         let recovered = Recovered { durable: Durable::clone(&disk), checkpointed, wiped: false };
         let mut effects = Effects::new();
         let mut group = Group::recover(&config(node), recovered, Tick(0), &mut effects);
-        // The sync of a snapshot's log record and its installation are one step here.
+        // Recovery needs no work from the host, because this model syncs a snapshot's log record
+        // and installs the snapshot in a single step.
         assert!(!effects.drain().any(|it| matches!(it, Effect::Ask(_))), "nothing is half done");
         group.reset_polls();
         Self {
@@ -135,7 +141,8 @@ impl Node {
         }
     }
 
-    /// Does what the replica asks of its host. Returns the reports, and adds messages to `sent`.
+    /// Carries out a request from the replica to its host. Returns the host's reports, and adds any
+    /// messages to `sent`.
     fn serve(
         &mut self,
         ask: &Ask<Command>,
@@ -173,7 +180,8 @@ impl Node {
         Vec::new()
     }
 
-    /// The deadlines that have not passed after a true time.
+    /// Returns whether the lease, the promise and the pre-vote window are each still in force after
+    /// `time` units of true time.
     fn deadlines(&self, rate: u64, time: u64) -> [bool; 3] {
         let (group, now) = (&self.group, Tick(rate * time));
         [group.holds_lease(now), group.is_bound(now), group.hears_leader(now)]
@@ -185,7 +193,7 @@ impl Nodes {
         self.all.iter().map(|node| &node.group)
     }
 
-    /// Whether some deadline passes within a true time.
+    /// Returns whether some deadline passes within `time` units of true time.
     fn expires_within(&self, time: u64) -> bool {
         let mut clocks = self.all.iter().zip(RATES);
         clocks.any(|(node, rate)| node.deadlines(rate, time) != node.deadlines(rate, 0))
@@ -213,7 +221,7 @@ fn send(state: &mut State, from: u8, to: ReplicaId, message: Message<Command>) {
     }
 }
 
-/// Gives a replica an input, and carries out all that follows on its node.
+/// Steps a replica with an input, and carries out all resulting effects on its node.
 fn step(state: &mut State, at: u8, input: Input<Group<Command>>) {
     let durable = if let Input::Persisted(io) = input { io } else { IoNumber::NONE };
     let mut observed = state.nodes.journal.is_kept().then(|| (input.clone(), Vec::new()));
@@ -236,7 +244,8 @@ fn step(state: &mut State, at: u8, input: Input<Group<Command>>) {
                     node.issued = io;
                 }
                 Effect::Send { to, message, after } if after > durable => {
-                    // While a sync is late, timers repeat the same messages without end.
+                    // Hold each message only once, because timers repeat the same messages
+                    // endlessly while a sync is late.
                     if !node.held.contains(&(to, message.clone())) {
                         node.held.push((to, message));
                     }
@@ -359,7 +368,8 @@ impl Cluster for Production {
                 allow(Kind::Fair, at, Event::Timer(Timer::Election), may_elect);
                 continue;
             }
-            // A snapshot is offered with a heartbeat, so those go on while a peer needs one.
+            // A leader offers a snapshot with a heartbeat, so allow more heartbeats while a peer
+            // needs one.
             let needs_snapshot = |peer: &Group<Command>| {
                 let is_trimmed = peer.log().last() < group.log().start().index;
                 is_trimmed && nodes.cut_off.is_none() && group.rounds() < ROUNDS_MAX + 2
@@ -480,11 +490,11 @@ impl Cluster for Production {
     }
 }
 
-/// One of these models.
+/// A catalog entry for a model with the server's options.
 struct Entry {
     title: (&'static str, &'static str),
     script: &'static [Event],
-    /// The script in words.
+    /// A description of the script.
     requests: &'static str,
     bound: Bound,
     tier: Tier,

@@ -1,8 +1,9 @@
-//! The model of [`Rebuild`]: the control plane admits nodes and creates partitions, loses its majority, and continues
-//! from a survivor's older state and a node's cache. That may happen twice.
+//! The model of [`Rebuild`]. The control plane admits nodes and creates partitions, loses its
+//! majority, and is rebuilt from a survivor's older state and a node's cache. Such a recovery may
+//! happen twice.
 //!
-//! The survey of a recovery knows every node, but not the partitions whose replicas are all lost. A rebuild keeps no
-//! partition, and fits into one update.
+//! A recovery's survey finds every node, but not the partitions that have lost all their replicas.
+//! In this model, a rebuild keeps no partition and fits in one update.
 
 use crate::Spec;
 use ringleader_core::control::{
@@ -37,7 +38,7 @@ struct Rebuilding;
 #[derive(Clone, Debug, Default, Hash)]
 struct State {
     current: control::State,
-    /// What the replica has that will survive.
+    /// The state of the replica that will survive the next loss.
     survivor: control::State,
     cache: Overview,
     /// Every id that was given out, in order.
@@ -53,7 +54,8 @@ enum Action {
     CreatePartition,
     Replicate,
     RefreshCache,
-    /// The cache counts only if its node answers the survey.
+    /// The control plane is rebuilt. `has_cache` says whether the cache's node answers the survey,
+    /// so that the rebuild can use the cache.
     Recover {
         lost: NodeId,
         has_cache: bool,
@@ -61,7 +63,7 @@ enum Action {
 }
 
 impl State {
-    /// The cache after it has asked for the changes since its revision.
+    /// Returns the cache as it would be after fetching the changes since its revision.
     fn refreshed_cache(&self) -> Overview {
         let (mut cache, mut whole) = (self.cache.clone(), Overview::default());
         (whole.revision, whole.nodes) =

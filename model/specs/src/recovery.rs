@@ -1,5 +1,6 @@
-//! The model of the choice of survivors. It reaches the logs that elections and replication leave in a group, and
-//! judges the verdict for every set of survivors in each state.
+//! The model of how a recovery chooses among a group's surviving replicas. It generates the logs
+//! that elections and replication can produce. In each state, it checks the recovery's verdict for
+//! every possible set of survivors.
 
 use crate::Spec;
 use ringleader_core::group::Membership;
@@ -9,7 +10,7 @@ use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_core::recovery::{Force, Survivor, Verdict, decide};
 use stateright::{Model, Property};
 
-/// With four voters, two survivors can differ and still lack a quorum.
+/// The number of voters. With four, two survivors can have different logs and still lack a quorum.
 const REPLICAS: u8 = 4;
 const LOG_REPLICA: u8 = 3;
 const TERMS_MAX: u64 = 2;
@@ -35,7 +36,7 @@ struct State {
     term: u64,
     leader: u8,
     logs: [Vec<LogEnd>; REPLICAS as usize],
-    /// The entries that a commit quorum has held in their own term.
+    /// The entries that reached a commit quorum during their own term.
     acknowledged: std::collections::BTreeSet<LogEnd>,
 }
 
@@ -43,7 +44,7 @@ struct State {
 enum Action {
     Elect(u8),
     Append,
-    /// A follower takes the first entry of the leader's that it lacks.
+    /// A follower receives the first entry of the leader's log that it lacks.
     Replicate(u8),
 }
 
@@ -72,7 +73,7 @@ impl State {
         }
     }
 
-    /// Each set of survivors, with its verdict.
+    /// Returns every set of survivors, each with its verdict.
     fn verdicts(&self) -> impl Iterator<Item = (Vec<u8>, Verdict)> {
         (0..1_u8 << REPLICAS).map(|set| {
             let alive: Vec<u8> = (0..REPLICAS).filter(|it| set >> it & 1 == 1).collect();
@@ -81,7 +82,8 @@ impl State {
         })
     }
 
-    /// Whether the chosen replica has a state, and every acknowledged entry that `other` holds.
+    /// Returns whether the chosen replica is a storage replica that has every acknowledged entry
+    /// that `other` holds.
     fn covers(&self, force: Force, other: u8) -> bool {
         force.node.configured().is_some_and(|ReplicaId(chosen)| {
             let mut held = self.log(other).iter().filter(|it| self.acknowledged.contains(it));

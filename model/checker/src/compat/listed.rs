@@ -1,4 +1,5 @@
-//! An [`Entry`] is a [`Listed`] model, as it was in version 0.1.0. The catalog lists its `WorldSpec` instead.
+//! Implements [`Listed`] for [`Entry`], for compatibility with version 0.1.0. The catalog itself
+//! lists each entry's `WorldSpec`.
 
 use crate::engine::{RandomWalk, WalkReport};
 use crate::protocols::Entry;

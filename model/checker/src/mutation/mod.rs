@@ -21,55 +21,58 @@ use serde::Deserialize;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// One broken rule.
+/// A mutant: a change to the source that breaks one rule.
 #[derive(Clone, Debug)]
 pub struct Mutant {
-    /// The file's name without its ending.
+    /// The name of the mutant's file, without its extension.
     pub name: String,
     /// The rule that is broken, in a sentence.
     pub rule: String,
-    /// Where the rule comes from.
+    /// The origin of the rule.
     pub source: String,
-    /// The file that is changed, from the root of the workspace.
+    /// The path of the file to change, relative to the workspace root.
     pub file: PathBuf,
-    /// Occurs there exactly once.
+    /// The text to replace, which must occur exactly once in the file.
     pub find: String,
-    /// What takes its place.
+    /// The replacement text.
     pub replace: String,
-    /// The check that must kill it.
+    /// The check that must kill the mutant.
     pub check: Check,
-    /// Larger models in which its property must also be violated: those that are there for this rule.
+    /// Larger models that exist to check this rule. The mutant must violate the same property in
+    /// each of them.
     pub also_in: Vec<String>,
-    /// How a real cluster shows it too.
+    /// The workload and faults that expose the mutant in a real cluster, if any.
     pub cluster: Option<InCluster>,
 }
 
-/// What `verify --mutant` does to a cluster so that a mutant shows in the client history. The fault
-/// harness reads the same table, and also its key `partitions`.
+/// The workload and faults that `verify --mutant` applies to a cluster to expose a mutant in the
+/// client history. The fault harness reads the same TOML table, including its additional key
+/// `partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct InCluster {
-    /// What the clients do, as `jepsen list` names it.
+    /// The name of the client workload, as `jepsen list` prints it.
     pub workload: String,
-    /// Which faults take turns, as `jepsen run --faults` reads them.
+    /// The faults to inject in turn, in the syntax of `jepsen run --faults`.
     pub faults: String,
 }
 
 /// The check that must kill a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// A property is violated in a model: the smallest that shows it.
+    /// The mutant must violate a property in a model. The model should be the smallest that shows
+    /// the violation.
     Model {
         /// The model.
         model: String,
         /// The property.
         property: String,
     },
-    /// One of the first seeds of `simulate` breaks a promise.
+    /// One of the first seeds of `simulate` must find a violation.
     Simulator {
-        /// How many seeds it may take.
+        /// The maximum number of seeds to try.
         seeds: u64,
     },
-    /// A test fails: one that tries every crash point, say.
+    /// A test must fail, for example a test that tries every crash point.
     Test(Test),
 }
 
@@ -79,14 +82,15 @@ pub enum Check {
 pub struct Test {
     /// The package.
     pub package: String,
-    /// The file in its `tests` without its ending; `lib`, `bins` or `examples` for those beside the code.
+    /// The name of a file in the package's `tests` directory, without its extension. Use `lib`,
+    /// `bins` or `examples` for unit tests in those targets.
     pub target: String,
     /// The test's path, as `cargo test` prints it.
     pub name: String,
 }
 
 impl Check {
-    /// The name of the check.
+    /// Returns the name of the check.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -96,7 +100,8 @@ impl Check {
         }
     }
 
-    /// The property or test that must fail, if that is known in advance.
+    /// Returns the property or test that must fail. For the simulator, where that is not known in
+    /// advance, returns a placeholder.
     #[must_use]
     pub fn expected(&self) -> &str {
         match self {
@@ -107,7 +112,7 @@ impl Check {
     }
 }
 
-/// A mutant as its file says it.
+/// The contents of a mutant's TOML file.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {
@@ -120,13 +125,14 @@ struct Written {
     property: Option<String>,
     #[serde(default)]
     also_in: Vec<String>,
-    /// Seeds, at most.
+    /// The maximum number of seeds of `simulate` to try.
     simulator: Option<u64>,
-    /// Seeds of `simulate server`, at most. It may stand beside another check.
+    /// The maximum number of seeds of `simulate server` to try. May be given in addition to another
+    /// check.
     server: Option<u64>,
-    /// The seed of `simulate server` that killed it when the seeds were last refreshed.
+    /// The seed of `simulate server` that killed the mutant when the seeds were last refreshed.
     seed: Option<u64>,
-    /// The search runs only those of the seeds whose settings and faults have all these texts.
+    /// Restricts the search to seeds whose settings and faults contain all of these strings.
     #[serde(default)]
     having: Vec<String>,
     test: Option<Test>,
@@ -154,7 +160,7 @@ impl Written {
     }
 }
 
-/// Reads every mutant of a workspace, by name.
+/// Reads all mutants of a workspace, sorted by name.
 ///
 /// # Errors
 ///
@@ -179,11 +185,12 @@ pub fn all(root: &Path) -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// How many seeds of `simulate server` may be needed to kill a mutant, and whether that is its only check.
+/// Returns the maximum number of seeds of `simulate server` needed to kill a mutant, and whether
+/// that is the mutant's only check.
 ///
 /// # Errors
 ///
-/// If its file cannot be read.
+/// If the mutant's file cannot be read.
 #[doc(hidden)]
 pub fn server_seeds(root: &Path, name: &str) -> Result<Option<(u64, bool)>> {
     let written: Written = toml::from_str(&std::fs::read_to_string(path_of(root, name))?)?;
@@ -198,27 +205,28 @@ fn path_of(root: &Path, name: &str) -> PathBuf {
 ///
 /// # Errors
 ///
-/// If its file cannot be read.
+/// If the mutant's file cannot be read.
 #[doc(hidden)]
 pub fn recorded_seed(root: &Path, name: &str) -> Result<Option<u64>> {
     Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.seed)
 }
 
-/// Returns the texts by which a mutant's file selects the seeds of `simulate server` that may kill it.
+/// Returns the strings with which a mutant's file filters the seeds of `simulate server`.
 ///
 /// # Errors
 ///
-/// If its file cannot be read.
+/// If the mutant's file cannot be read.
 #[doc(hidden)]
 pub fn seed_filters(root: &Path, name: &str) -> Result<Vec<String>> {
     Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.having)
 }
 
-/// Writes a seed of `simulate server` into a mutant's file, or removes the one that is there.
+/// Records a seed of `simulate server` in a mutant's file. If `seed` is `None`, removes the
+/// recorded seed.
 ///
 /// # Errors
 ///
-/// If its file cannot be read or written.
+/// If the mutant's file cannot be read or written.
 #[doc(hidden)]
 pub fn record_seed(root: &Path, name: &str, seed: Option<u64>) -> Result<()> {
     let path = path_of(root, name);
@@ -226,7 +234,8 @@ pub fn record_seed(root: &Path, name: &str, seed: Option<u64>) -> Result<()> {
     std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Returns the text of a mutant's file with this seed below its key `server`. All other lines stay as they are.
+/// Returns the text of a mutant's file with `seed` set on the line after the key `server`. All
+/// other lines are unchanged.
 fn with_seed(text: &str, seed: Option<u64>) -> String {
     let sets = |line: &str, key| line.strip_prefix(key).is_some_and(|it| it.parse::<u64>().is_ok());
     let mut lines = Vec::new();
@@ -238,12 +247,12 @@ fn with_seed(text: &str, seed: Option<u64>) -> String {
 }
 
 impl Mutant {
-    /// The changed text of its file.
+    /// Applies the mutant to the text of its source file, and returns the result.
     ///
     /// # Errors
     ///
-    /// If the text to find does not occur exactly once: the source has moved on, and the mutant
-    /// must follow.
+    /// If the text to replace does not occur exactly once, which means that the source has changed
+    /// and the mutant must be updated.
     pub fn apply(&self, text: &str) -> Result<String> {
         let count = text.matches(&self.find).count();
         let (name, file) = (&self.name, self.file.display());
@@ -253,12 +262,12 @@ impl Mutant {
     }
 }
 
-/// The root of the workspace: where the program was built, when cargo runs it, or above the
-/// current directory.
+/// Finds the workspace root. The search goes upward from the package's directory if cargo started
+/// the program, and otherwise from the current directory.
 ///
 /// # Errors
 ///
-/// If there is no `model/mutants` above either.
+/// If neither the starting directory nor any of its ancestors contains `model/mutants`.
 pub fn workspace_root() -> Result<PathBuf> {
     let start = match std::env::var_os("CARGO_MANIFEST_DIR") {
         Some(package) => PathBuf::from(package),

@@ -10,7 +10,8 @@ use std::ops::Range;
 /// The environment variable that selects a mutant. Without the variable, no mutant is active.
 pub const SWITCH: &str = "RINGLEADER_MUTANT";
 
-/// The module that reads [`SWITCH`]. A `no_std` crate gains the standard library with it.
+/// The source of the module that reads [`SWITCH`]. The module links the standard library even into
+/// a `no_std` crate.
 const SWITCH_MODULE: &str = "
 mod planted_mutant {
     extern crate std;
@@ -40,7 +41,7 @@ pub(super) struct Branch {
 /// The body of a function, without its braces.
 #[derive(PartialEq, Eq)]
 struct Body {
-    /// Where the body is in the file.
+    /// The byte range of the body in the file.
     place: Range<usize>,
     /// The function returns `impl Iterator`, so each copy must box its result to give all copies one type.
     returns_iterator: bool,
@@ -64,14 +65,16 @@ struct Changed<'m> {
     copies: Vec<(&'m str, String)>,
 }
 
-/// Adds the switch to the root file of a crate, and silences the warnings that mutants cause. No line moves.
+/// Adds the switch module to the root file of a crate, and silences the warnings that mutants
+/// cause. All existing lines keep their numbers.
 pub(super) fn with_switch(root_file: &str) -> String {
     format!(
         "#![allow(warnings, reason = \"mutants leave code unused\")] {root_file}{SWITCH_MODULE}"
     )
 }
 
-/// Puts each mutant that can be switched into the text of its file, behind its label.
+/// Inserts into a file's text a branch for each mutant that can be switched, selected by the
+/// mutant's label. Returns the new text and the branches.
 pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<Branch>) {
     let mut functions: Vec<Changed<'_>> = Vec::new();
     for (label, mutant) in mutants {
@@ -81,7 +84,7 @@ pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<B
         };
         match functions.iter_mut().find(meets) {
             Some(same) if same.body == body => same.copies.push((label, copy)),
-            // One function lies within the other.
+            // One function is nested in the other, so this mutant cannot be switched.
             Some(_) => {}
             None => functions.push(Changed { body, copies: vec![(label, copy)] }),
         }
@@ -105,8 +108,8 @@ pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<B
     (planted, branches)
 }
 
-/// Returns the function body that a mutant changes, and that body with the change. The lines that `find`
-/// holds only to be unique may lie outside the body.
+/// Returns the function body that a mutant changes, and the changed text of that body. Unchanged
+/// context lines, which `find` includes only to be unique, may lie outside the body.
 fn changed_body(text: &str, mutant: &Mutant) -> Option<(Body, String)> {
     let changed = mutant.apply(text).ok()?;
     let (old, new) = (text.split_inclusive('\n'), changed.split_inclusive('\n'));
@@ -150,13 +153,14 @@ fn body_around(text: &str, place: &Range<usize>) -> Option<Body> {
     None
 }
 
-/// Returns whether a signature promises an iterator and no further trait, which a boxed iterator might lack.
+/// Returns whether a signature returns `impl Iterator` with no other trait bound. A boxed iterator
+/// might not satisfy another bound.
 fn returns_plain_iterator(signature: &str) -> bool {
     let Some((_, result)) = signature.split_once("-> impl Iterator<") else { return false };
     result.split(" + ").skip(1).all(|bound| bound.starts_with('\''))
 }
 
-/// The indentation of a line that begins a function, and what stands before its name.
+/// If a line begins a function, returns its indentation and the qualifiers before `fn`.
 fn function_begins(line: &str) -> Option<(&str, &str)> {
     let trimmed = line.trim_start();
     let (before, _) = trimmed.split_once("fn ")?;

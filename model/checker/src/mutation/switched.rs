@@ -1,4 +1,4 @@
-//! One build that holds all mutants, of which each run selects one by name.
+//! A single build that contains all mutants. Each run selects one mutant by name.
 
 use super::schemata::{Branch, SWITCH};
 use super::workshop::{Changes, Workshop};
@@ -10,8 +10,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Cargo's arguments for the checker and for `prove`. A property must kill a mutant, so no assertion of the core may end the
-/// search before the property is violated.
+/// Cargo arguments that turn off the core's assertions when building the checker and `prove`. A
+/// mutant must be killed by a property, so an assertion must not end the search before that
+/// property is violated.
 const WITHOUT_CORE_ASSERTIONS: [&str; 2] = [
     "--config=profile.dev.package.ringleader-core.debug-assertions=false",
     "--config=profile.dev.package.ringleader-core.overflow-checks=false",
@@ -19,12 +20,14 @@ const WITHOUT_CORE_ASSERTIONS: [&str; 2] = [
 
 /// The programs and tests of a workspace, with every mutant behind [`SWITCH`].
 ///
-/// The build holds all mutants, whichever of them are tried, so that a later run compiles nothing. A mutant that
-/// cannot be switched, or that does not compile behind the switch, is patched in while it is tried.
+/// The build always contains all mutants, even if only some are tried, so that later runs need not
+/// recompile. A mutant that cannot be switched, or does not compile behind the switch, is patched
+/// into the source while it is being tried.
 #[non_exhaustive]
 pub struct SwitchedBuild {
     workshop: Workshop,
-    /// The mutants to put behind the switch. One that does not compile there leaves this list.
+    /// The mutants to put behind the switch. A mutant that fails to compile there is removed from
+    /// this list.
     mutants: Vec<Mutant>,
     /// The names of the mutants that are behind the switch when no other mutant is patched in.
     switched: BTreeSet<String>,
@@ -32,16 +35,16 @@ pub struct SwitchedBuild {
     patched: Option<String>,
     /// The branches that the copy holds now, with their files.
     branches: Vec<(PathBuf, Branch)>,
-    /// The runs of cargo that have succeeded since the copy last changed.
+    /// The cargo command lines that have succeeded since the copy last changed.
     built: BTreeSet<String>,
-    /// Where cargo's progress goes.
+    /// The destination of cargo's progress output.
     progress: fn() -> Stdio,
     /// Keeps another process from changing the copy.
     _lock: File,
 }
 
 impl SwitchedBuild {
-    /// Copies the workspace and plants the mutants. Waits while another process uses the copy.
+    /// Copies the workspace and inserts the mutants. Waits while another process is using the copy.
     ///
     /// # Errors
     ///
@@ -86,7 +89,7 @@ impl SwitchedBuild {
     pub fn program(&mut self, name: &str, mutant: Option<&Mutant>) -> Result<Command> {
         let (settings, profile) = match name {
             "model" | "prove" => (&WITHOUT_CORE_ASSERTIONS[..], "debug"),
-            // The simulator runs for much longer than it takes to optimize it.
+            // The simulator runs long enough to be worth an optimized build.
             "simulate" => (&["--profile=seeds"][..], "seeds"),
             _ => (&[][..], "debug"),
         };
@@ -142,7 +145,8 @@ impl SwitchedBuild {
             let errors = compiler_errors(&String::from_utf8_lossy(&output.stdout));
             let rejected = self.rejected(&errors);
             let text: String = errors.iter().filter_map(|it| it["rendered"].as_str()).collect();
-            // Errors in a patched build are the patch's, even if they show in another mutant's branch.
+            // In a patched build, blame the patch for every error, even one reported in another
+            // mutant's branch.
             has_lost_a_branch = patched.is_none() && !rejected.is_empty();
             ensure!(
                 has_lost_a_branch,
@@ -159,7 +163,8 @@ impl SwitchedBuild {
         }
     }
 
-    /// Writes the copy with all mutants behind the switch, and with this mutant patched in.
+    /// Writes the workspace copy with all mutants behind the switch, and with `patched`, if any,
+    /// patched into the source.
     fn plant(&mut self, patched: Option<&Mutant>) -> Result<()> {
         let changes = patched.map_or(Ok(Changes::new()), |it| self.workshop.patch(it))?;
         let labelled = self.mutants.iter().map(|it| (it.name.clone(), it));
@@ -183,7 +188,7 @@ impl SwitchedBuild {
     }
 }
 
-/// Returns the value of [`SWITCH`] that selects this mutant, or none.
+/// Returns the value of [`SWITCH`] that selects this mutant, or the empty string for no mutant.
 fn label(mutant: Option<&Mutant>) -> &str {
     mutant.map_or("", |it| &it.name)
 }
@@ -252,7 +257,7 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
 }
 ";
 
-    /// A workspace with one program, which prints 11.
+    /// Creates a workspace with one program, which prints 11.
     fn workspace() -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir_all(root.path().join("model/src")).unwrap();

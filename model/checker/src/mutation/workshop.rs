@@ -1,8 +1,9 @@
 //! The copy of the workspace in which mutants are built.
 //!
-//! The copy reuses the checkout's build of third-party crates. Cargo tells the crates of a workspace apart only by
-//! relative path and version, so the copy's crates get a version of their own. Otherwise mutated code could pass for
-//! the checkout's, or the reverse. The copy's programs go to a separate directory.
+//! The copy reuses the checkout's build of third-party crates. Cargo identifies a workspace's own
+//! crates only by relative path and version, so the copy's crates get a different version.
+//! Otherwise cargo could mistake a mutated crate for the checkout's, or the reverse. The copy's
+//! programs go to a separate directory.
 
 use super::schemata::{self, Branch, SWITCH};
 use super::{Mutant, Test};
@@ -14,19 +15,21 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use toml::{Table, Value};
 
-/// A copy of the workspace in which mutants are built.
+/// A scratch copy of the workspace, in which mutants are built.
 pub struct Workshop {
     root: PathBuf,
     /// The checkout's target directory.
     checkout_target: PathBuf,
     /// The directory that holds the copy and its programs.
     pub(super) directory: PathBuf,
-    /// The root manifest and the lock file with the copy's version. Empty if some crate has a version of its own, in
-    /// which case the copy shares nothing with the checkout's build.
+    /// The root manifest and the lock file, rewritten with the copy's version. Empty if some crate
+    /// does not inherit the workspace's version, in which case the copy shares no build output with
+    /// the checkout.
     manifests: Changes,
 }
 
-/// The files that differ from the checkout's, by their paths from the root of the workspace.
+/// The contents of the files that differ from the checkout, keyed by path relative to the workspace
+/// root.
 pub(super) type Changes = BTreeMap<PathBuf, String>;
 
 /// The parts of a workspace that cargo needs to build it.
@@ -56,13 +59,13 @@ impl Workshop {
         Ok(workshop)
     }
 
-    /// Locates the copy of a workspace, and writes nothing.
+    /// Computes the paths of a workspace's copy, without writing anything.
     pub(super) fn of(root: &Path) -> Self {
         let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
         Self::with_target(root, Path::new(&target))
     }
 
-    /// Locates the copy below this target directory, which may be relative to the root.
+    /// Computes the paths of a copy under this target directory, which may be relative to `root`.
     pub(super) fn with_target(root: &Path, target: &Path) -> Self {
         let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let checkout_target = root.join(target);
@@ -79,7 +82,7 @@ impl Workshop {
         self.write(Changes::new())
     }
 
-    /// Changes the copy, and nothing else in it.
+    /// Applies this mutant to the copy, and undoes any other change.
     ///
     /// # Errors
     ///
@@ -88,8 +91,9 @@ impl Workshop {
         self.write(self.patch(mutant)?)
     }
 
-    /// Changes the copy so that it holds as many of these mutants as one build can, each behind its number,
-    /// and returns the numbers: they count from 1. Programs of that build look at [`SWITCH`].
+    /// Inserts into the copy as many of these mutants as one build can hold, and returns their
+    /// numbers, which are their 1-based positions in `mutants`. A program built from the copy runs
+    /// the mutant whose number is in [`SWITCH`].
     ///
     /// # Errors
     ///
@@ -110,8 +114,8 @@ impl Workshop {
         Ok([(mutant.file.clone(), mutant.apply(&text)?)].into())
     }
 
-    /// Writes these changes, and on top of them each mutant that can be switched. Returns the branches of those
-    /// mutants, with their files.
+    /// Writes `changes` to the copy, and adds a branch for each mutant that can be switched.
+    /// Returns those branches and their files.
     pub(super) fn plant_switched<'m>(
         &self,
         mut changes: Changes,
@@ -151,7 +155,8 @@ impl Workshop {
         Ok(self.program(binary))
     }
 
-    /// Runs a test of the copy, with the mutant of this number or none. Returns whether it passed.
+    /// Runs a test in the copy, with the mutant of the given number, if any. Returns whether the
+    /// test passed.
     ///
     /// # Errors
     ///
@@ -176,7 +181,8 @@ impl Workshop {
         self.program_of("debug", name)
     }
 
-    /// Returns that path for a program that is built into the directory of another profile.
+    /// Returns the path at which cargo leaves a program of the copy that is built with this
+    /// profile.
     pub(super) fn program_of(&self, profile: &str, name: &str) -> PathBuf {
         self.directory.join(format!("target/{profile}/{name}{}", std::env::consts::EXE_SUFFIX))
     }
@@ -184,7 +190,8 @@ impl Workshop {
     /// Returns a command that runs cargo in the copy.
     pub(super) fn cargo(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        // Some build scripts run again when these variables change, and everything above them is compiled again.
+        // Some build scripts rerun when these variables change, which would recompile every crate
+        // that depends on them.
         for (name, _) in std::env::vars_os().filter(|(name, _)| describes_a_package(name)) {
             command.env_remove(name);
         }
@@ -199,7 +206,7 @@ impl Workshop {
         self.directory.join("workspace")
     }
 
-    /// Has cargo build something, with its progress on standard error.
+    /// Runs cargo in the copy, with its progress on standard error.
     fn run_cargo(&self, arguments: &[&str]) -> Result<()> {
         let status = self.cargo(arguments).stdout(Stdio::null()).status();
         let has_built = status.context("cannot start cargo")?.success();
@@ -250,8 +257,8 @@ fn describes_a_package(variable: &OsStr) -> bool {
     ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| variable.to_string_lossy().starts_with(it))
 }
 
-/// Returns the root manifest and the lock file with `+mutants` appended to the workspace's version. Returns nothing
-/// unless every member inherits that version.
+/// Returns the root manifest and the lock file with `+mutants` appended to the workspace's version.
+/// Returns `None` unless every member inherits that version.
 fn with_own_version(root: &Path) -> Option<Changes> {
     let read = |file: &Path| fs::read_to_string(root.join(file)).ok()?.parse::<Table>().ok();
     let mark = |package: &mut Value| {
@@ -272,8 +279,8 @@ fn with_own_version(root: &Path) -> Option<Changes> {
     Some([(manifest_file, manifest.to_string()), (lock_file, lock.to_string())].into())
 }
 
-/// Makes `path` below `to` equal to `path` below `from`, apart from the changes. Writes only the files that differ,
-/// because cargo compiles again whatever has been written.
+/// Mirrors `path` from the directory `from` to the directory `to`, applying `changes`. Writes only
+/// the files that differ, because cargo recompiles any file that has been written.
 fn mirror((from, to): (&Path, &Path), path: &Path, changes: &Changes) -> std::io::Result<()> {
     let (source, copy) = (from.join(path), to.join(path));
     if source.is_file() {
@@ -287,7 +294,8 @@ fn mirror((from, to): (&Path, &Path), path: &Path, changes: &Changes) -> std::io
             let _ = fs::remove_file(&copy);
             fs::write(&copy, bytes)?;
         }
-        // Cargo runs the compiler through a script of the workspace.
+        // Keep the permissions, because cargo runs the compiler through an executable script in the
+        // workspace.
         return fs::set_permissions(copy, source.metadata()?.permissions());
     }
     fs::create_dir_all(&copy)?;

@@ -13,40 +13,42 @@ use ringleader_world::{Reduction, WorldSpec};
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
 pub struct Entry<P: Protocol = GroupProtocol> {
-    /// Its name.
+    /// The model's name.
     pub name: &'static str,
-    /// The question it answers.
+    /// The question that the model answers.
     pub question: &'static str,
-    /// The protocol's limits.
+    /// The protocol, with its own bounds.
     pub(crate) protocol: P,
-    /// The world's.
+    /// The bounds of the world around the protocol.
     pub(crate) bounds: Bounds,
-    /// Marks, actions and `sometimes` properties out of reach; the reason stands beside each entry.
+    /// The marks, actions and `sometimes` properties that this model cannot reach. A comment at
+    /// each catalog entry gives the reason.
     pub(crate) unreachable: &'static [&'static str],
-    /// What must stay reachable, if this model looks for traps.
+    /// The goal that must remain reachable from every state, if this model searches for traps.
     pub(crate) goal: Option<Goal<P>>,
-    /// The situation that the model exists for, unless its protocol's own conditions cover that. The model fails
-    /// if no state shows the situation.
+    /// The situation that the model exists to check, unless the protocol's own coverage conditions
+    /// already require it. The model fails if no state shows the situation.
     pub(crate) purpose: Option<Purpose<P>>,
-    /// The reductions that its check takes.
+    /// The reductions that are applied when the model is checked.
     pub(crate) reductions: &'static [Reduction],
     /// The property that must fail, if the model shows what goes wrong without a rule.
     pub expected: Option<&'static str>,
-    /// How many states it has.
+    /// The pinned number of states.
     pub pinned: usize,
 }
 
-/// A protocol whose limits are options of the command line.
+/// A protocol whose bounds can be set on the command line.
 pub(crate) trait Chosen: Bounded {
-    /// This protocol with the limits that the user has chosen. A search for traps keeps a part of them in reserve.
+    /// Returns this protocol with the bounds that the user has chosen. `has_reserve` is true in a
+    /// search for traps, which keeps part of the bounds in reserve.
     fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self;
 }
 
-/// The name of a situation, and whether a state shows it.
+/// The name of a situation, and a predicate for the states that show it.
 pub(crate) type Purpose<P> = (&'static str, fn(&P, &Snapshot<'_, P>) -> bool);
 
 impl<P: Bounded> Entry<P> {
-    /// A model whose invariants must hold, with its pinned number of states.
+    /// Creates a model whose invariants must hold, and looks up its pinned number of states.
     pub(crate) fn new(
         (name, question): (&'static str, &'static str),
         protocol: P,
@@ -68,7 +70,7 @@ impl<P: Bounded> Entry<P> {
         }
     }
 
-    /// The model as the command line offers it, with the bounds that the user can change.
+    /// Converts the entry into a model whose bounds the user can change on the command line.
     #[cfg_attr(test, expect(dead_code, reason = "unit tests leave the list of all models out"))]
     pub(crate) fn adjustable(self) -> Adjustable
     where
@@ -83,15 +85,16 @@ impl<P: Bounded> Entry<P> {
             if (&protocol, bounds) == (&self.protocol, self.bounds) {
                 return self.spec();
             }
-            // The catalog says which steps and marks are out of reach only for its own bounds. The triggers and the
-            // `sometimes` properties follow the bounds, so they still guard against a check that judges nothing.
+            // The catalog's list of unreachable actions and marks is valid only for the catalog's
+            // bounds, so require none of them here. The triggers and the `sometimes` properties
+            // adapt to the bounds, so they still detect a vacuous check.
             let marks = protocol.marks();
             let entry = Self { protocol, bounds, goal: self.goal.clone(), ..self };
             entry.spec().unreachable(&ACTION_KINDS).unreachable(marks)
         })
     }
 
-    /// The model as the checker runs it.
+    /// Returns the model in the form that the checker runs.
     pub(crate) fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
         let spec = spec.unreachable(self.unreachable).unreachable(self.protocol.ruled_out());
@@ -109,7 +112,7 @@ impl<P: Bounded> Entry<P> {
         }
     }
 
-    /// The same model with the reductions that its bounds allow.
+    /// Enables the reductions that the model's bounds allow.
     pub(crate) fn reduced(self) -> Self {
         let reductions: &[Reduction] = match self.bounds.fsync {
             _ if self.goal.is_some() || self.protocol.clocks().is_prompt() => &[],
@@ -121,43 +124,46 @@ impl<P: Bounded> Entry<P> {
         Self { reductions, ..self }
     }
 
-    /// Whether its check takes a [`Reduction`]. Its [world](Self::world) then has more states than are pinned.
+    /// Returns whether the check applies a [`Reduction`]. If so, the unreduced [world](Self::world)
+    /// has more states than the pinned count.
     #[must_use]
     pub fn is_reduced(&self) -> bool {
         !self.reductions.is_empty()
     }
 
-    /// The world of this model, without any [`Reduction`].
+    /// Returns the world of this model, without any [`Reduction`].
     #[must_use]
     pub fn world(&self) -> World<P> {
         World::new(self.protocol.clone(), self.bounds)
     }
 
-    /// The world in which states with different names are different: for replaying traces.
+    /// Returns the world without symmetry reduction, which is needed to replay traces.
     #[must_use]
     pub fn world_with_names(&self) -> World<P> {
         World::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds })
     }
 
-    /// Its bounds in one line, followed by its [restrictions](Bounded::restrictions).
+    /// Describes the model's bounds in one line, followed by its
+    /// [restrictions](Bounded::restrictions).
     #[must_use]
     pub fn describe_bounds(&self) -> String {
         self.spec().describe_bounds()
     }
 
-    /// The names of what must hold and be exercised.
+    /// Returns the names of the properties that must hold and be exercised.
     #[must_use]
     pub fn properties(&self) -> Vec<&'static str> {
         self.spec().properties()
     }
 
-    /// The properties that are evaluated, but whose [triggers](Bounded::triggers) the bounds exclude.
+    /// Returns the properties that the model evaluates but does not claim, because its bounds
+    /// exclude their [triggers](Bounded::triggers).
     #[must_use]
     pub fn disclaimed(&self) -> Vec<&'static str> {
         self.spec().disclaimed()
     }
 
-    /// Explores it. With `property`, looks for a violation of that one alone.
+    /// Checks the model. If `property` is given, looks only for a violation of that property.
     pub fn check(
         &self,
         property: Option<&str>,

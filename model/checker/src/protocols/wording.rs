@@ -2,7 +2,7 @@
 
 use crate::world::clock::Clocks;
 
-/// A number with its noun: "1 term", "2 terms".
+/// Formats a number with its noun, such as "1 term" or "2 terms".
 pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     match number.try_into().unwrap_or(u64::MAX) {
         1 => format!("1 {noun}"),
@@ -14,12 +14,13 @@ pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     }
 }
 
-/// The phrases whose condition is true.
+/// Returns the phrases whose condition is true.
 pub(crate) fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
     phrases.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
 }
 
-/// What a model assumes about time. Without clocks it assumes nothing: any timer may fire at any moment.
+/// Describes a model's assumptions about time. A model without clocks makes none, because any timer
+/// may fire at any step.
 pub(crate) fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
     match clocks {
         Clocks::Off => Vec::new(),

@@ -1,4 +1,5 @@
-//! The client history of a register, kept in the state, and the consistency guarantees that it satisfies.
+//! The client history of a register, which is stored in the model's state, and the consistency
+//! guarantees that the history satisfies.
 //!
 //! Only real-time order matters: which operations had returned when another was invoked. The history
 //! is therefore stored as alternating blocks of invocations and responses, and the order within a
@@ -7,28 +8,29 @@
 use crate::world::history::{History, Moment, Value};
 use ringleader_core::ids::RequestId;
 
-/// What a client may rely on, from the strongest to the weakest. The first implies the others, and
-/// regular implies that a client reads its own writes.
+/// A consistency guarantee. The variants go from strongest to weakest: `Linearizable` implies all
+/// the others, and `Regular` implies `ReadYourWrites`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {
-    /// Some order of all operations that respects real time explains every answer (Herlihy & Wing
-    /// 1990).
+    /// All operations can be put in one order that respects real time and explains every result
+    /// (Herlihy & Wing 1990).
     Linearizable,
-    /// For each read by itself there is such an order of the writes and that read: it sees the
-    /// last answered write or one that it overlaps (Lamport 1986; Shao et al. 2011, the weak form
-    /// for many writers).
+    /// Each read, taken together with all writes but no other read, is linearizable. A read thus
+    /// returns the last acknowledged write or a concurrent one (Lamport 1986; Shao et al. 2011, the
+    /// weak form for many writers).
     Regular,
-    /// No client reads what was surely replaced before its own last answered write (Terry et al.
-    /// 1994).
+    /// No client reads a value that is definitely older than its own last acknowledged write (Terry
+    /// et al. 1994).
     ReadYourWrites,
-    /// No client reads what was surely replaced before what it read earlier (Terry et al. 1994).
+    /// No client reads a value that is definitely older than one that it has read before (Terry et
+    /// al. 1994).
     MonotonicReads,
-    /// When everything that was said has been heard, all owners hold the latest version.
+    /// Once all messages have been delivered, all owners hold the latest version.
     Eventual,
 }
 
 impl Guarantee {
-    /// All of them, from the strongest.
+    /// All guarantees, strongest first.
     pub const ALL: [Self; 5] = [
         Self::Linearizable,
         Self::Regular,
@@ -37,7 +39,7 @@ impl Guarantee {
         Self::Eventual,
     ];
 
-    /// Its name, which is that of the property.
+    /// Returns the name of the property that checks this guarantee.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -49,7 +51,7 @@ impl Guarantee {
         }
     }
 
-    /// Its name in a sentence.
+    /// Returns the guarantee's name for use in a sentence.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -66,7 +68,7 @@ impl Guarantee {
     }
 }
 
-/// What an operation does, and what it saw.
+/// The kind of an operation, with the value that it wrote or read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Access {
     Write(Value),
@@ -77,19 +79,19 @@ enum Access {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Span {
     client: u8,
-    /// Its number among the client's operations.
+    /// The operation's index in its client's script.
     index: u8,
     access: Access,
-    /// The block of questions in which it was asked.
+    /// The block in which the operation was invoked.
     invoked: u8,
-    /// The block of answers in which it was answered.
+    /// The block in which the operation returned, if it has.
     returned: Option<u8>,
-    /// It will not be answered any more; the client may go on.
+    /// Whether the operation has ended without a response, so that the client may continue.
     ended: bool,
 }
 
 impl Span {
-    /// Whether this had returned when the other was asked.
+    /// Returns whether this operation had returned before `other` was invoked.
     fn precedes(self, other: Self) -> bool {
         self.returned.is_some_and(|returned| returned < other.invoked)
     }
@@ -114,46 +116,46 @@ impl Span {
     }
 }
 
-/// The request that is the `index`-th operation of a client.
+/// Returns the request id of a client's `index`-th operation.
 #[must_use]
 pub fn request_of(client: u8, index: u8) -> RequestId {
     RequestId(u64::from(client) << 8 | u64::from(index))
 }
 
-/// Client and index of a request.
+/// Returns the client and the operation index that a request id encodes.
 #[must_use]
 pub fn client_of(request: RequestId) -> (u8, u8) {
     let [.., client, index] = request.0.to_be_bytes();
     (client, index)
 }
 
-/// What a client's n-th write writes: no two write the same.
+/// Returns the value that a write request writes. No two requests write the same value.
 #[must_use]
 pub fn value_of(request: RequestId) -> Value {
     let (client, index) = client_of(request);
     client * 16 + index + 1
 }
 
-/// What the clients of a register saw.
+/// The history that the clients of a register have observed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Seen {
-    /// By client and index.
+    /// The operations, sorted by client and index.
     spans: Vec<Span>,
-    /// The present block: even ones hold questions, odd ones answers.
+    /// The current block. Even blocks hold invocations, and odd blocks hold responses.
     block: u8,
-    /// The guarantees that are broken, for ever.
+    /// The guarantees that have been violated, as a bit mask. A bit is never cleared.
     broken: u8,
-    /// A read returned a value that no client wrote.
+    /// Whether a read has returned a value that no client wrote.
     invented: bool,
 }
 
 impl Seen {
-    /// A client asks to write.
+    /// Records the invocation of a write.
     pub fn write_invoked(&mut self, request: RequestId) {
         self.invoke(request, Access::Write(value_of(request)));
     }
 
-    /// A client asks to read.
+    /// Records the invocation of a read.
     pub fn read_invoked(&mut self, request: RequestId) {
         self.invoke(request, Access::Read(None));
     }
@@ -169,7 +171,7 @@ impl Seen {
         self.spans.sort_unstable();
     }
 
-    /// A write is answered.
+    /// Records the response to a write.
     pub fn write_returned(&mut self, request: RequestId) {
         let block = self.answer_block();
         if let Some(span) = self.span(request) {
@@ -177,8 +179,8 @@ impl Seen {
         }
     }
 
-    /// A read is answered with this value. Judges the history anew: only an answer to a read can
-    /// break anything.
+    /// Records that a read returned this value, and checks the guarantees again. No other event can
+    /// violate a guarantee.
     pub fn read_returned(&mut self, request: RequestId, value: Option<Value>) {
         let block = self.answer_block();
         if let Some(span) = self.span(request) {
@@ -194,7 +196,7 @@ impl Seen {
         }
     }
 
-    /// A request will have no answer.
+    /// Records that a request has ended without a response.
     pub fn ended(&mut self, request: RequestId) {
         if let Some(span) = self.span(request) {
             span.ended = true;
@@ -210,58 +212,58 @@ impl Seen {
         self.spans.iter_mut().find(|it| it.request() == request)
     }
 
-    /// How many operations a client has asked for.
+    /// Returns the number of operations that a client has invoked.
     #[must_use]
     pub fn next_index(&self, client: u8) -> u8 {
         let own = self.spans.iter().filter(|it| it.client == client);
         own.map(|it| it.index + 1).max().unwrap_or(0)
     }
 
-    /// Whether a client waits for an answer.
+    /// Returns whether a client is waiting for a response.
     #[must_use]
     pub fn is_waiting(&self, client: u8) -> bool {
         let mut own = self.spans.iter().filter(|it| it.client == client);
         own.any(|it| it.returned.is_none() && !it.ended)
     }
 
-    /// Whether no operation waits for an answer.
+    /// Returns whether no operation is waiting for a response.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.spans.iter().all(|it| it.returned.is_some() || it.ended)
     }
 
-    /// How many operations came to an end, with an answer or without.
+    /// Returns the number of operations that have ended, with or without a response.
     #[must_use]
     pub fn finished(&self) -> usize {
         self.spans.iter().filter(|it| it.returned.is_some() || it.ended).count()
     }
 
-    /// How many operations were answered.
+    /// Returns the number of operations that have received a response.
     #[must_use]
     pub fn answered(&self) -> usize {
         self.spans.iter().filter(|it| it.returned.is_some()).count()
     }
 
-    /// Whether some read overlapped a write.
+    /// Returns whether some read overlapped a write.
     #[must_use]
     pub fn has_overlap(&self) -> bool {
         let mut reads = self.spans.iter().copied().filter(|it| it.is_answered_read());
         reads.any(|read| self.writes().any(|it| !it.precedes(read) && !read.precedes(it)))
     }
 
-    /// Whether some read returned something written.
+    /// Returns whether some read returned a value.
     #[must_use]
     pub fn read_something(&self) -> bool {
         self.spans.iter().any(|it| it.is_answered_read() && it.value().is_some())
     }
 
-    /// Whether a read returned a value that no client wrote.
+    /// Returns whether a read returned a value that no client wrote.
     #[must_use]
     pub fn invented(&self) -> bool {
         self.invented
     }
 
-    /// Whether the history has ever contradicted a guarantee.
+    /// Returns whether the history has ever violated a guarantee.
     #[must_use]
     pub fn is_broken(&self, guarantee: Guarantee) -> bool {
         self.broken & guarantee.bit() != 0
@@ -284,12 +286,13 @@ impl Seen {
                 let earlier = reads().filter(|it| it.client == read.client && it.precedes(read));
                 earlier.into_iter().all(|it| !self.is_older(read, it))
             }),
-            // Is about copies, not about answers.
+            // This guarantee concerns the replicas' state, so no client history can violate it.
             Guarantee::Eventual => true,
         }
     }
 
-    /// Whether what `a` saw was surely written before what `b` saw or wrote.
+    /// Returns whether the value that `a` read was definitely written before the value that `b`
+    /// read or wrote.
     fn is_older(&self, a: Span, b: Span) -> bool {
         let write_of = |value| self.writes().find(|it| it.value() == Some(value));
         match (a.value(), b.value()) {
@@ -303,7 +306,7 @@ impl Seen {
     }
 }
 
-/// Whether one register could have shown this. `lincheck` decides.
+/// Returns whether these operations are linearizable on a single register, according to `lincheck`.
 fn is_linearizable(spans: impl Iterator<Item = Span>) -> bool {
     let mut moments = Vec::new();
     for span in spans {
@@ -328,12 +331,12 @@ mod tests {
     use super::*;
     use Guarantee::{Linearizable, MonotonicReads, ReadYourWrites, Regular};
 
-    /// Client and index of an operation, and what happens to it.
+    /// An event of an operation, which is identified by its client and index.
     enum Event {
         Write(u8, u8),
         Written(u8, u8),
         Read(u8, u8),
-        /// Sees what the n-th operation of a client wrote.
+        /// A read returns the value of the write with the given client and index, or no value.
         Saw(u8, u8, Option<(u8, u8)>),
     }
     use Event::{Read, Saw, Write, Written};
@@ -403,7 +406,8 @@ mod tests {
         check(&replaced, &[Linearizable, Regular, ReadYourWrites]);
     }
 
-    /// Two questions without an answer between them have no order; nor have two answers.
+    /// Two invocations with no response between them are unordered, and so are two responses with
+    /// no invocation between them.
     #[test]
     fn what_real_time_does_not_order_is_one_history() {
         let mut one = Seen::default();

@@ -1,4 +1,4 @@
-//! The client history, kept in the state, and its linearizability check.
+//! A client history that is stored in the model's state, and its linearizability check.
 //!
 //! All clients use one register. Each operation has its own client, so operations overlap in every
 //! possible way.
@@ -8,10 +8,10 @@ use lincheck::history::Operation;
 use lincheck::model::{Model, Nature};
 use ringleader_core::ids::RequestId;
 
-/// What a register holds: nothing at first.
+/// A value of the register. Initially the register holds no value.
 pub type Value = u8;
 
-/// One moment of one operation.
+/// The invocation of an operation, or its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Moment {
     /// A client asked to write.
@@ -24,27 +24,27 @@ pub enum Moment {
     ReadReturned(RequestId, Option<Value>),
 }
 
-/// The moments of a run, in order.
+/// The invocations and responses of a run, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History(Vec<Moment>);
 
 impl History {
-    /// Adds the next moment.
+    /// Appends an invocation or a response.
     pub fn push(&mut self, moment: Moment) {
         self.0.push(moment);
     }
 
-    /// Whether what the clients saw is what one register could have shown them.
+    /// Returns whether the history is linearizable on a single register.
     ///
-    /// Operations without an answer may have taken effect or not. Tiny histories only: there is no
-    /// budget.
+    /// An operation without a response may or may not have taken effect. The search has no budget,
+    /// so use it only on tiny histories.
     #[must_use]
     pub fn is_linearizable(&self) -> bool {
         let operations = self.operations();
         matches!(check(&operations, &Register, &Budget::unlimited()), Verdict::Legal(_))
     }
 
-    /// Whether some read returned something written.
+    /// Returns whether some read returned a value.
     #[must_use]
     pub fn read_something(&self) -> bool {
         self.0.iter().any(|moment| matches!(moment, Moment::ReadReturned(_, Some(_))))
@@ -81,7 +81,7 @@ impl History {
     }
 }
 
-/// One register, as the history checker sees it.
+/// The sequential specification of a register, for the linearizability checker.
 struct Register;
 
 /// An operation on the register and what it returned.

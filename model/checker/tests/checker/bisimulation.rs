@@ -1,9 +1,11 @@
-//! What the world forgets makes no difference: a world that forgets nothing behaves alike.
+//! Tests that the reductions are sound: a world that forgets obsolete state behaves like a world
+//! that forgets nothing.
 //!
-//! Two worlds are alike if their first states are *bisimilar*: they show the same, and each step of one
-//! leads to where some step of the other leads, or changes nothing that shows now or later. That is
-//! worked out by dividing the states of both into classes, by what they show, and dividing the classes
-//! further until all members of each lead to the same ones.
+//! Two worlds behave alike if their initial states are *bisimilar*: the states look the same to an
+//! observer, and each step of one world either matches a step of the other or has no observable
+//! effect, now or later. The tests decide this by partition refinement. They group the states of
+//! both worlds into classes by what can be observed, and split the classes until all members of a
+//! class lead to the same classes.
 
 use ringleader_checker::catalog;
 use ringleader_checker::group::GroupProtocol;
@@ -14,21 +16,22 @@ use stateright::Model;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 
-/// 3 replicas, 2 terms, 1 command, 1 crash.
+/// Returns the world of the model `crash`: 3 replicas, 2 terms, 1 command, 1 crash.
 fn crash() -> World<GroupProtocol> {
     let entry = catalog::quick().into_iter().find(|entry| entry.name == "crash");
     entry.expect("is in the catalog").world()
 }
 
-/// States by number: what each shows, and where its steps lead.
+/// A state graph. For each state number, it holds the observable part of the state and its
+/// successors.
 #[derive(Default)]
 struct Graph {
     shows: Vec<String>,
     next: Vec<Vec<usize>>,
 }
 
-/// All of a replica but its vote and its leader, what it knows of its peers, and what waits: those
-/// show in what follows from them.
+/// Returns the observable part of a replica. This omits its vote, its leader, its knowledge of its
+/// peers and its waiting messages, which are observed only through their later effects.
 fn show(node: &Node<GroupProtocol>) -> String {
     let machine = &node.machine;
     let role = (machine.is_leader(), machine.is_candidate(), machine.term(), machine.commit());
@@ -40,7 +43,7 @@ fn show(node: &Node<GroupProtocol>) -> String {
     format!("{role:?} {:?} {:?} {pending:?}", node.disk.term, node.disk.log)
 }
 
-/// Explores a world, and adds it to the graph; the number of its first state.
+/// Explores a world and adds its states to the graph. Returns the number of its initial state.
 fn explore(world: &World<GroupProtocol>, graph: &mut Graph) -> usize {
     let first = graph.shows.len();
     let mut open: Vec<State> = world.init_states();
@@ -66,7 +69,8 @@ fn explore(world: &World<GroupProtocol>, graph: &mut Graph) -> usize {
     first
 }
 
-/// Numbers equal values equally; how many there are.
+/// Numbers the values so that equal values get the same number. Returns the numbers and the count
+/// of distinct values.
 fn number<T: Eq + Hash>(values: impl Iterator<Item = T>) -> (Vec<usize>, usize) {
     let mut known = HashMap::new();
     let numbers = values.map(|value| {
@@ -76,7 +80,7 @@ fn number<T: Eq + Hash>(values: impl Iterator<Item = T>) -> (Vec<usize>, usize) 
     (numbers.collect(), known.len())
 }
 
-/// The class of each state.
+/// Returns the bisimulation class of each state.
 fn classes(graph: &Graph) -> Vec<usize> {
     let (mut class, mut count) = number(graph.shows.iter());
     loop {
@@ -122,7 +126,8 @@ fn what_is_forgotten_makes_no_difference() {
     }
 }
 
-/// Worlds that are not alike are told apart: without the last command, and without the crash.
+/// The comparison distinguishes worlds that really differ, such as one without the command or
+/// without the crash.
 #[test]
 fn other_bounds_make_a_difference() {
     let first = |commands, crashes, graph: &mut Graph| {

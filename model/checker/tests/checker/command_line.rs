@@ -1,4 +1,5 @@
-//! The `model` command from outside: what it refuses, how it says so, and its exit codes.
+//! End-to-end tests of the `model` command: the input that it rejects, its error messages and its
+//! exit codes.
 
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
@@ -8,7 +9,7 @@ fn model(arguments: &[&str]) -> Output {
     command.args(arguments).stdin(Stdio::null()).output().expect("the binary was built")
 }
 
-/// Exit code and the one line on standard error.
+/// Runs `model`, and asserts that it exits with `code` and that its standard error contains `says`.
 #[track_caller]
 fn check(arguments: &[&str], code: i32, says: &str) {
     let output = model(arguments);
@@ -17,7 +18,8 @@ fn check(arguments: &[&str], code: i32, says: &str) {
     assert!(error.contains(says), "{arguments:?}: {error}");
 }
 
-/// What `check` with these arguments prints for programs; it must end with `code`.
+/// Runs `model check --json` with these arguments, asserts that it exits with `code`, and returns
+/// the JSON document.
 #[track_caller]
 fn document(arguments: &[&str], code: i32) -> Value {
     let output = model(&[&["check", "--json"], arguments].concat());
@@ -99,7 +101,7 @@ fn bounds_change_without_a_rebuild_and_a_trace_keeps_them() {
     check(&["replay", example["trace"].as_str().expect("a path")], 0, "");
 }
 
-/// One step of three replicas, and variations of it.
+/// Returns the text of a trace with a single step, `what`, at node 0.
 fn trace(property: &str, nodes: u8, what: &str) -> String {
     let step = format!("{{\"node\":0,\"what\":\"{what}\"}}");
     format!(
@@ -130,7 +132,7 @@ fn traces_are_replayed_or_refused() {
     replay(&trace("NOSUCH-9", 4, campaigns), 2, "model even has no \"NOSUCH-9\"");
     replay(&trace("COMMIT-1", 7, campaigns), 2, "7 nodes, model even has 4");
     replay(&good.replace("even", "odd"), 2, "no model is called \"odd\"");
-    // Only searches for traps do that, and they have no slow disks.
+    // Only a search for traps has this step, and such a search never has slow disks.
     let slow = trace("COMMIT-1", 3, "every message is lost").replace("even", "crash");
     replay(&slow, 2, "cannot happen here");
     replay(&good.replace(":1,", ":2,"), 2, "trace version 2, this program reads up to 1");
@@ -145,7 +147,7 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     assert_eq!(stopped["models"][0]["out_of"], "time");
     let stopped = document(&["reads", "--max-memory", "1K", "--checkpoint", &file], 3);
     assert_eq!(stopped["models"][0]["out_of"], "memory");
-    // Two searches would write into one another's file.
+    // A locked checkpoint is refused, because two searches would overwrite each other's file.
     let lock = std::fs::File::open(format!("{file}.lock")).expect("it stays with the checkpoint");
     lock.lock().expect("nobody has it");
     check(&["check", "reads", "--checkpoint", &file], 2, "another search uses it");
@@ -154,10 +156,11 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     let whole = std::fs::read(&*file).expect("was written");
     std::fs::write(&longer, [&whole[..], b"?"].concat()).expect("writable");
     check(&["check", "reads", "--checkpoint", &longer], 2, "it goes on after its checksum");
-    // What was written is of this model alone.
+    // A checkpoint is valid only for the model that wrote it.
     check(&["check", "crash", "--checkpoint", &file], 2, "is of another search");
-    // And of this build: another may have other rules. A shell makes it, for a file that we had open for
-    // writing while another test starts a process could not be run.
+    // A checkpoint is also valid only for the build that wrote it, since another build may have
+    // different rules. Let a shell create the modified binary. If this process had the file open
+    // for writing while another test spawned a process, the file could not be executed.
     let rebuilt = r#"cp "$0" "$1.model" && echo >> "$1.model" && exec "$1.model" check reads --checkpoint "$1""#;
     let other =
         Command::new("sh").args(["-c", rebuilt, env!("CARGO_BIN_EXE_model"), &file]).output();
@@ -168,7 +171,8 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     assert!(!std::path::Path::new(&*file).exists(), "there is nothing to go on with");
 }
 
-/// Schedules save every state of `traps`, the first too: one that is left over was not tried.
+/// In the model `traps`, a fair schedule reaches the goal from every state, including the first. A
+/// state that is left over therefore shows that no schedule was tried.
 #[test]
 fn a_search_for_traps_tries_no_schedule_once_its_time_is_up() {
     let left_over = |arguments: &[&str], code: i32| {
@@ -181,7 +185,8 @@ fn a_search_for_traps_tries_no_schedule_once_its_time_is_up() {
     assert_eq!(left_over(&["traps", "--time-limit", "0"], 3), 1);
 }
 
-/// Where a rule is missing, walks find what breaks, and the trace can be replayed; elsewhere they find nothing.
+/// Random walks find the violation in a model that must fail, and its trace can be replayed. In a
+/// model that holds, they find nothing.
 #[test]
 fn walks_at_random_meet_what_is_broken() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -224,7 +229,8 @@ fn a_model_that_must_break_one_property_may_keep_another() {
     assert_eq!(judged(&["--property", "COPY-1"]), (json!("holds"), json!(["COPY-1"])));
 }
 
-/// What was expected is not drawn, but the way to its picture is shown; and that shows the cause.
+/// For an expected violation, `check` prints no diagram, only the `replay` command that draws it.
+/// That diagram shows the cause of the violation.
 #[test]
 fn the_trace_of_a_broken_lease_shows_lease_and_promise() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -1,4 +1,4 @@
-//! The browser explorer shows the same world, in words and pictures.
+//! Tests that the browser explorer presents the checker's world in text and diagrams.
 
 use ringleader_checker::protocols::group::{GroupProtocol, catalog};
 use ringleader_checker::report::explorer::Explorer;

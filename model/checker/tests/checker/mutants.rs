@@ -6,7 +6,7 @@ use ringleader_checker::models;
 use ringleader_checker::mutant::{self, Check, workspace_root};
 use std::path::Path;
 
-/// A mutant that no longer applies is no test of anything.
+/// A mutant that no longer applies to the source tests nothing.
 #[test]
 fn every_mutant_applies_to_the_sources_as_they_are() {
     let root = workspace_root().unwrap();
@@ -22,14 +22,15 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 for model in mutant.also_in.iter().chain([model]) {
                     let found = models.iter().find(|it| it.name() == *model);
                     let found = found.unwrap_or_else(|| panic!("{name}: no model {model}"));
-                    // A model that only disclaims the property never runs the rule that the mutant breaks.
+                    // The model must claim the property. A model that disclaims it never runs the
+                    // rule that the mutant breaks.
                     let is_claimed = found.properties().contains(&property.as_str());
                     assert!(is_claimed, "{name}: {model} does not claim {property}");
                 }
             }
             Check::Simulator { seeds } => assert!((1..=10_000).contains(seeds), "{name}"),
             Check::Test(wanted) => {
-                // Of a test beside the code the last part of its path is its name.
+                // The test function's name is the last segment of the test's path.
                 let last = wanted.name.rsplit("::").next().unwrap_or_default();
                 let package = wanted.package.strip_prefix("ringleader-").unwrap_or("server");
                 let folders = ["impl", "model"].map(|it| root.join(it).join(package));
@@ -39,14 +40,15 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                     "lib" | "bins" => folder.join("src"),
                     "examples" => folder.join("examples"),
                     "processes" => root.join("tests/processes"),
-                    // A file, or a folder with its `main.rs`.
+                    // An integration test is either a file or a directory with a `main.rs`.
                     target => {
                         let tests = folder.join("tests");
                         let file = tests.join(format!("{target}.rs"));
                         if file.is_file() { file } else { tests.join(target) }
                     }
                 };
-                // A macro makes a test of each story.
+                // A macro generates a test for each story file, so those tests have no `fn` to
+                // search for.
                 let is_story = place.join(format!("group/tests/stories/{last}.txt")).is_file();
                 assert!(
                     is_story || holds(&place, &format!("fn {last}(")),
@@ -57,7 +59,8 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
     }
 }
 
-/// What `mutants --smallest` tries. `wait-too-short` has LEASE-1 too, but fails without any mutant.
+/// Tests the list of models that `mutants --smallest` tries. `wait-too-short` also has `LEASE-1`,
+/// but is left out because it fails without any mutant.
 #[test]
 fn smaller_models_hold_have_the_property_and_come_by_size() {
     assert_eq!(
@@ -68,7 +71,7 @@ fn smaller_models_hold_have_the_property_and_come_by_size() {
     assert!(models::smaller("nosuch", "LEASE-1").is_empty());
 }
 
-/// Whether a file, or one below a folder, has this text.
+/// Returns whether this file, or any file under this directory, contains the text.
 fn holds(place: &Path, text: &str) -> bool {
     if place.is_dir() {
         let entries = std::fs::read_dir(place).unwrap();

@@ -1,6 +1,6 @@
-//! The quick models that are small enough for every test run: they hold, and have as many states
-//! as they are known to have; and what makes them small loses nothing. `model check` runs the
-//! larger ones too.
+//! Tests the quick models that are small enough for every test run. They must hold and have their
+//! pinned numbers of states, and their reductions must lose no behavior. `model check` also runs
+//! the larger quick models.
 
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::group::GroupProtocol;
@@ -15,14 +15,14 @@ use ringleader_trace::Trace;
 use stateright::{Checker, Model};
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
-/// More states than this take seconds.
+/// The size in states above which a model takes seconds to check.
 const STATES_MAX: usize = 130_000;
 
 fn entry(name: &str) -> Entry {
     catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
-/// 3 replicas, 2 terms, 1 command, fsync at once.
+/// Returns a world with 3 replicas, 2 terms, 1 command and instantaneous fsync.
 fn small(symmetry: bool) -> World<GroupProtocol> {
     let protocol = GroupProtocol { reads: 0, ..entry("reads").world().protocol().clone() };
     World::new(protocol, Bounds { crashes: 0, fsync: Fsync::Immediate, collect: true, symmetry })
@@ -73,7 +73,7 @@ fn all_states<P: Protocol>(world: &World<P>) -> HashSet<State> {
     known
 }
 
-/// The orbits of the representatives add up to the states of the search without symmetry.
+/// The sizes of the orbits add up to the number of states that a search without symmetry finds.
 #[test]
 fn symmetry_loses_nothing() {
     let check = |with: World<GroupProtocol>, without: World<GroupProtocol>| {
@@ -87,7 +87,8 @@ fn symmetry_loses_nothing() {
     check(entry("even").world(), entry("even").world_with_names());
 }
 
-/// Role, term, log and commit index of each node, without names.
+/// Returns the distinct combinations of the nodes' roles, terms, logs and commit indexes, ignoring
+/// node ids. Also returns the number of states.
 fn group_states(world: &World<GroupProtocol>) -> (BTreeSet<Vec<String>>, usize) {
     let states = all_states(world);
     let describe = |state: &State| {
@@ -105,7 +106,8 @@ fn group_states(world: &World<GroupProtocol>) -> (BTreeSet<Vec<String>>, usize) 
     (states.iter().map(describe).collect(), states.len())
 }
 
-/// When no crash can follow, writes that are durable at once reach the same states of the group.
+/// Making writes instantaneous once no crash can follow does not change which states of the group
+/// are reachable.
 #[test]
 fn fsync_at_once_after_the_last_crash_loses_nothing() {
     for (terms, commands) in [(1, 1), (2, 0), (2, 1)] {
@@ -123,7 +125,8 @@ fn fsync_at_once_after_the_last_crash_loses_nothing() {
     }
 }
 
-/// A walk through the explorer's states, described with constant names, can be taken again step by step.
+/// A path through the explored states, once it is described with fixed node ids, can be replayed
+/// step by step.
 #[test]
 fn what_is_told_can_be_replayed() {
     let entry = entry("crash");
@@ -175,7 +178,7 @@ fn no_two_models_have_the_same_name() {
     }
 }
 
-/// A model that is built anew for other bounds must not lose a property on the way.
+/// Rebuilding a model with adjustable bounds must not lose any of its properties.
 #[test]
 fn a_model_with_its_own_bounds_chosen_is_the_same_model() {
     for model in models::all() {

@@ -1,5 +1,5 @@
-//! The quorum register: its small models hold with the pinned counts, and what must fail
-//! fails.
+//! Tests of the quorum register. Its small models hold with their pinned counts, and the models
+//! that must fail do fail.
 
 use ringleader_checker::models::Listed;
 use ringleader_checker::quorum_catalog;

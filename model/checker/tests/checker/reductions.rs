@@ -1,7 +1,8 @@
-//! Dropping obsolete messages loses nothing, in any protocol: a small world of each kind reaches the
-//! same states of its nodes, with the same histories, as the world that forgets nothing.
+//! Tests that dropping obsolete messages is sound in every protocol. A small world of each kind
+//! must reach the same node states and histories as the world that keeps every message.
 //!
-//! For the plain replication group `bisimulation.rs` shows more: that the two are bisimilar.
+//! For the plain Raft group, `bisimulation.rs` shows the stronger result that the two worlds are
+//! bisimilar.
 
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::engine::fingerprint::Width;
@@ -17,7 +18,7 @@ use rustc_hash::FxHashSet;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// A world with more states is no case for a test.
+/// The size in states above which a world is too large for a test.
 const STATES_MAX: usize = 1_000_000;
 
 fn hash(value: impl Hash) -> u64 {
@@ -26,7 +27,8 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// What the states of a world show, and how many there are.
+/// Explores a world. Returns the hashes of the observable parts of its states, and the number of
+/// states.
 fn reached<P: Protocol>(world: &World<P>, show: fn(&Node<P>) -> u64) -> (BTreeSet<u64>, usize) {
     let (mut worker, mut found) = (world.worker(Width::Narrow), Found::default());
     let (mut known, mut open, mut shown) = (FxHashSet::default(), Vec::new(), BTreeSet::new());
@@ -60,14 +62,16 @@ fn model<P: Bounded>(entries: &[Entry<P>], name: &str) -> (P, Bounds) {
     (world.protocol().clone(), *world.bounds())
 }
 
-/// Where nodes forget nothing themselves, all of them is compared but what waits to be said.
+/// Compares whole nodes, except for their waiting messages. This suits protocols whose reductions
+/// erase no node state.
 fn compare_whole<P: Protocol>(name: &str, (protocol, bounds): (P, Bounds)) {
     compare(name, &protocol, Bounds { symmetry: false, ..bounds }, |node| {
         hash((node.id, &node.machine, &node.disk, &node.pending, &node.host, node.violation))
     });
 }
 
-/// All that properties read of a replica. Votes and the leader's name may be forgotten.
+/// Hashes every part of a replica that the properties read. This omits the vote and the leader's
+/// id, which a reduction may erase.
 fn replica(node: &Node<GroupProtocol>) -> u64 {
     let it = &node.machine;
     let role = (it.is_leader(), it.is_candidate(), it.is_asking(), it.holds_lease(node.now()));
@@ -97,7 +101,7 @@ fn the_group_with_each_of_its_options() {
     }
 }
 
-/// The step *hear* may do more than the messages that it stands for, and never less.
+/// The step *hear* reaches at least the states that the real messages it replaces would reach.
 #[test]
 fn hearing_of_a_term_covers_being_told() {
     for (name, replicas, commands) in [("crash", 2, 1), ("terms", 3, 0), ("evidence", 2, 1)] {
@@ -141,7 +145,8 @@ fn the_register_with_n_copies() {
     }
 }
 
-/// What properties read of a replica, but for its disk, which is what the doomed node is about.
+/// Hashes the parts of a replica that the properties read, except for its disk, which
+/// `Reduction::DoomedNode` changes.
 fn machine(node: &Node<GroupProtocol>) -> u64 {
     let it = &node.machine;
     hash((
@@ -195,7 +200,8 @@ fn eager_sends_reach_the_same_replicas() {
     }
 }
 
-/// The replicas that no change, no loss of a disk and no order of leaders names are interchangeable.
+/// Symmetry reduction is sound among the replicas that have no special role in a membership change,
+/// a disk loss or a fixed order of leaders.
 #[test]
 #[ignore = "slow"]
 fn symmetry_among_some_replicas_loses_nothing() {
@@ -218,7 +224,8 @@ fn symmetry_among_some_replicas_loses_nothing() {
     }
 }
 
-/// Such a search is too large to be repeated without its reductions, so its own counterexample is reported.
+/// When a counterexample appears late, the search is too large to repeat without its reductions, so
+/// the reduced search's own counterexample is reported.
 #[test]
 #[ignore = "slow"]
 fn a_late_counterexample_replays_in_the_whole_world_and_has_no_needless_step() {

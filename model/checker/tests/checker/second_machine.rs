@@ -1,8 +1,9 @@
-//! The worlds know nothing about the replication group: here they explore another machine.
+//! Tests that worlds are independent of Raft, by exploring a different state machine.
 //!
-//! Two nodes mirror one cell. The node that is asked writes the value, sends a copy, and answers when the
-//! other says that it holds it. Careful nodes let copy and receipt wait for the disk; hasty ones do
-//! not, and lose an answered value to a crash.
+//! Two nodes mirror one cell. The node that receives a request writes the value, sends a copy to
+//! the other node, and answers the client once that node has acknowledged the copy. *Careful* nodes
+//! send the copy and the acknowledgment only after their write is durable. *Hasty* nodes do not
+//! wait, so a crash can lose an acknowledged value.
 
 use ringleader_checker::node::{Fsync, Node, Outbox, Stimulus};
 use ringleader_checker::protocol::{Kind, Property, Protocol, always};
@@ -92,10 +93,10 @@ impl Machine for Mirror {
     }
 }
 
-/// The two nodes in a world; one client asks one of them once.
+/// The adapter for the two nodes. One client sends one request to either of them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Mirrors {
-    /// A mistake of the adapter.
+    /// Whether the adapter makes the mistake of putting a replica id in a state projection.
     names_in_outlines: bool,
     hasty: bool,
 }
@@ -191,7 +192,8 @@ fn careful_mirrors_keep_what_they_answered() {
     assert!(matches!(report.verdict, Verdict::Holds), "{:?}", report.verdict);
 }
 
-/// One verdict serves a whole class of states: a name in an outline would be that of another replica.
+/// A state projection must not mention a replica. Its verdict is shared by a whole class of states,
+/// in which that id may denote a different replica.
 #[test]
 #[should_panic(expected = "an outline mentions a replica")]
 fn names_in_outlines_are_refused() {
@@ -204,12 +206,14 @@ fn hasty_mirrors_are_caught_on_the_shortest_way() {
         panic!("the receipt did not wait for the disk, and nobody noticed");
     };
     assert_eq!(property, "an answered value is on both disks");
-    // Asked, copied, answered: nothing is durable yet.
+    // The shortest counterexample is the request, the copy and the acknowledgment, with nothing
+    // durable yet.
     let told: Vec<_> = trace.steps.iter().map(|step| step.what.as_str()).collect();
     assert_eq!(told, ["client: set 7", "Copy(7)", "Held(7)"]);
 }
 
-/// A stimulus by hand: the receipt of a careful node leaves only with the write it names.
+/// Steps a node directly, to show that a careful node sends its acknowledgment only once the
+/// corresponding write is durable.
 #[test]
 fn a_gated_send_leaves_with_its_write() {
     let mirrors = Mirrors { names_in_outlines: false, hasty: false };

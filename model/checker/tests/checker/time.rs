@@ -1,4 +1,5 @@
-//! Worlds with clocks: what makes them small loses nothing, and they reach what they are about.
+//! Tests of worlds with clocks. Their reductions must lose no behavior, and they must reach the
+//! situations that they exist to check.
 
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::group::{GroupProtocol, Timed};
@@ -15,7 +16,7 @@ fn entry(name: &str) -> Entry {
     catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
-/// What is seen of every state, and how many states there are.
+/// Explores a world. Returns the results of `see` for all states, and the number of states.
 fn explore<T: Ord>(
     world: &World<GroupProtocol>,
     see: impl Fn(&World<GroupProtocol>, &<World<GroupProtocol> as Model>::State) -> T,
@@ -38,7 +39,8 @@ fn explore<T: Ord>(
     (seen, known.len())
 }
 
-/// Followers whose clocks are always fast reach what followers at every rate reach.
+/// Followers whose clocks are always fast reach the same states as followers whose clocks may run
+/// at any rate.
 #[test]
 fn fast_followers_lose_nothing() {
     let protocol = entry("lease").world().protocol().clone();
@@ -55,7 +57,8 @@ fn fast_followers_lose_nothing() {
             let nodes = world.nodes_of(state).into_iter();
             let describe = |node: &Node<GroupProtocol>| {
                 let holds = node.machine.holds_lease(node.now());
-                // How much is left of a follower's promise is the very thing that its rate changes.
+                // Ignore the remaining time of a follower's promise, because that is exactly what
+                // the clock rate changes.
                 let mut words = world.protocol().describe_node(node);
                 words.truncate(words.find(", promise for").unwrap_or(words.len()));
                 (words, holds)
@@ -70,7 +73,7 @@ fn fast_followers_lose_nothing() {
     assert!(few < many, "nothing is gained");
 }
 
-/// The prompt worlds cut every one of the 64 sets of one-way links between three nodes.
+/// The worlds with prompt clocks reach all 64 combinations of one-way cuts among three nodes.
 #[test]
 fn every_set_of_one_way_cuts_is_reached() {
     let world = World::new(

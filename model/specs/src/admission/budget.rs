@@ -1,4 +1,5 @@
-//! One table's budget under each generation, with a split and a clock that goes back.
+//! Models of one table's budget in each generation of admission control, with a split and a clock
+//! that jumps back.
 
 use super::{Excess, SUBJECT, at, one_token};
 use crate::Spec;
@@ -60,8 +61,8 @@ impl State {
         self.partitions.len() > 2
     }
 
-    /// Whether the tokens granted and saved are no more than the table has gained, its first second
-    /// included.
+    /// Returns whether the tokens granted and saved are at most the tokens that the table has
+    /// accrued, including those of its first second.
     fn conserves_tokens(&self) -> bool {
         let saved = if self.budget.plan().mode == Mode::Global {
             0

@@ -1,7 +1,7 @@
 //! Admission servers that crash, pause and return while a router floods a table.
 //!
-//! Running servers exchange heartbeats every second, and the timeout is two seconds. A call of the router
-//! is one step here; [`super::leases`] covers its delays.
+//! Running servers exchange heartbeats every second, and the timeout is two seconds. A router's
+//! call to a server is a single step here. [`super::leases`] covers delays in those calls.
 
 use super::{Excess, SUBJECT, at};
 use crate::{Spec, Tier};
@@ -15,11 +15,13 @@ use ringleader_core::keyspace::range::{KeyRange, Token};
 use stateright::{Model, Property};
 
 pub const RATE: u64 = 1;
-/// More than accrues during a timeout, so that a successor with a full bucket exceeds the bound.
+/// The depth of the bucket. It is more than accrues during a timeout, so that a successor that
+/// started with a full bucket would exceed the bound.
 const DEPTH: u64 = 4;
 pub const LEASE_LIMIT: u64 = 1;
 const TIMEOUT_SECONDS: u64 = 2;
-/// Long enough for the servers to meet and for the bucket to fill.
+/// The length of the warm-up, which is long enough for the servers to discover each other and for
+/// the bucket to fill.
 const WARM_UP_SECONDS: u64 = 6;
 pub const POSITION: Token = Token(0);
 
@@ -66,7 +68,7 @@ pub struct Servers {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     pub second: u64,
-    /// `None` while crashed.
+    /// The admission servers. An entry is `None` while that server is down.
     pub servers: Vec<Option<Server<()>>>,
     paused: Option<usize>,
     pub lease: Lease,
@@ -74,7 +76,8 @@ pub struct State {
     has_router_crashed: bool,
     faults: u8,
     floods: u8,
-    /// Seconds since a server last stopped or started, up to the time that a failover may take.
+    /// The seconds since a server last stopped or started, capped at the time that a failover may
+    /// take.
     calm: u64,
     pub excess: Excess,
 }
@@ -108,7 +111,8 @@ impl State {
         self.servers[server].as_mut().filter(|_| self.paused != Some(server))
     }
 
-    /// The servers that would grant tokens now. A paused one counts, since it may resume at any time.
+    /// Returns the servers that would grant tokens now. This includes a paused server, since it may
+    /// resume at any time.
     fn serving(&self) -> impl Iterator<Item = usize> {
         let serves =
             |it: &Server<()>| it.fleet().serving_since(at(self.second), POSITION).is_some();
@@ -148,7 +152,8 @@ impl Servers {
         }
     }
 
-    /// Whether the router admits one request, asking this server if it must.
+    /// Makes one request, and returns whether the router admits it. The router asks this server for
+    /// tokens if it needs to.
     fn request(&self, state: &mut State, server: usize) -> Option<bool> {
         let now = at(state.second);
         let mut decision = state.lease.admit(now, 1);
@@ -218,7 +223,8 @@ impl Model for Servers {
                 while next.excess.0 <= 2 * DEPTH && self.request(&mut next, server)? {
                     next.excess.admit(1);
                 }
-                // The lease is empty. A new one differs only in its counters.
+                // The lease is empty, so replace it with a new one, which differs only in its
+                // counters.
                 next.lease = Lease::new(LEASE_LIMIT);
             }
             Action::Lease { server } => {

@@ -1,4 +1,4 @@
-//! Two tables with full burst pools on one node.
+//! A model of two tables on one node, both with full burst pools.
 
 use super::{Excess, SUBJECT, at, one_token};
 use crate::Spec;
@@ -34,7 +34,8 @@ pub struct Node {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Tenant {
     pub budget: Budget,
-    /// Of the offered load, for as long as that stays within the reservation.
+    /// The excess of the offered load over the table's rate. `None` once the offered load has
+    /// exceeded the table's reservation.
     offered: Option<Excess>,
 }
 
@@ -103,7 +104,8 @@ impl Model for Node {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("ADMIT-8", |_, it: &State| !it.was_reservation_throttled),
-            // Burst may take the node's last token just before a table uses its reservation.
+            // The bound allows for the reservations, because a burst may take the node's last token
+            // just before a table uses its reservation.
             Property::always("ADMIT-9", |_, it: &State| it.excess.0 <= NODE_CAPACITY + 2 * RATE),
             Property::sometimes("the node cuts burst", |_, it: &State| it.was_burst_cut),
         ]

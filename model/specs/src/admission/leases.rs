@@ -1,4 +1,5 @@
-//! Routers that lease tokens over a network that delays, loses and repeats grants, and that crash.
+//! Models of routers that lease tokens. The routers may crash, and the network may delay, lose and
+//! duplicate grants.
 
 use super::{Excess, SUBJECT, at};
 use crate::{Spec, Tier};
@@ -121,7 +122,7 @@ impl Model for Routers {
                 next.has_failed = true;
                 next.leases[router].give_up(now);
             }
-            // Its connections end with it, so no earlier grant reaches the new process.
+            // A crash closes the router's connections, so no earlier grant reaches the new process.
             Action::Crashes { router } => {
                 next.has_failed = true;
                 (next.leases[router], next.grants[router]) = (Lease::new(LEASE_LIMIT), None);

@@ -26,8 +26,9 @@ fn one_token() -> Ask {
     ask
 }
 
-/// The maximum of `admitted - rate * T` over all windows of length `T` that end now. A bound on it in
-/// every state is a bound over every window.
+/// The number of tokens admitted in excess of the rate: the maximum of `admitted - rate * T` over
+/// all windows of any length `T` that end now. Bounding this value in every state bounds the excess
+/// in every window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Excess(u64);
 

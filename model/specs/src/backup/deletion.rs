@@ -1,9 +1,11 @@
-//! The model of a table that is backed up and deleted. The table has a home group and one partition. A client writes,
-//! asks for a backup, may switch recovery off, and deletes the table, in any order. The coordinator may crash between
-//! any two of its commands, and the command that it was sending may then arrive at any later time. A backup may meet a
-//! damaged file, and the series may break off.
+//! The model of a table that is backed up and deleted. The table has a home group and one
+//! partition. A client writes, requests a backup, may turn off point-in-time recovery, and deletes
+//! the table, in any order. The coordinator may crash between any two of its commands, and the
+//! command that it was sending may then arrive at any later time. A backup may encounter a damaged
+//! file, and the backup series may be interrupted by a gap.
 //!
-//! A group's items are the number of its acknowledged writes. One round stands for all that a backup needs.
+//! A group's contents are represented by its number of acknowledged writes. A single round
+//! represents all the rounds that a backup needs.
 
 use crate::{Spec, Tier};
 use ringleader_core::backup::deletion::{
@@ -13,7 +15,7 @@ use stateright::{Model, Property};
 
 const HOME: usize = 0;
 
-/// The places of the two jobs in [`Ledger::jobs`].
+/// The index of the user's backup in [`Ledger::jobs`]. `SYSTEM` is the index of the system backup.
 const USER: usize = 0;
 const SYSTEM: usize = 1;
 
@@ -47,13 +49,13 @@ enum Job {
     #[default]
     Absent,
     AwaitsRound,
-    /// With the number of writes that the backup holds.
+    /// The backup is being copied, and holds this number of writes.
     Copying(u8),
     Done(u8),
     Failed,
 }
 
-/// What outlasts a coordinator.
+/// The backup catalog: the state that survives a crash of the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Ledger {
     has_recovery: bool,
@@ -62,13 +64,13 @@ struct Ledger {
     jobs: [Job; 2],
 }
 
-/// How far the client's `CreateBackup` is.
+/// The progress of the client's `CreateBackup` request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Request {
     Unsent,
     Stored,
     Confirmed,
-    /// It was refused, or its outcome is unknown.
+    /// The request was refused, or its outcome is unknown.
     Over,
 }
 
@@ -79,7 +81,7 @@ enum Part {
     Freeze(usize),
     Close(usize, u8),
     Unguard(u8),
-    /// Commits a round for the jobs that waited at its beginning.
+    /// Commits a round for the jobs that were waiting when the round began.
     Commit([bool; 2]),
     BeginSeries,
     BeginClosing,
@@ -94,11 +96,11 @@ struct State {
     is_guarded: bool,
     is_gone: bool,
     ledger: Ledger,
-    /// What the coordinator has decided to do, the next part first.
+    /// The parts of its current step that the coordinator has yet to carry out, in order.
     plan: Vec<Part>,
-    /// The writes that the running round has seen.
+    /// The number of writes that the current round has sealed.
     sealed: u8,
-    /// The commands of crashed coordinators that are still under way.
+    /// The commands of crashed coordinators that are still in flight.
     late: Vec<Part>,
     request: Request,
     /// Whether the client was told that recovery is on, and has not switched it off.
@@ -117,7 +119,7 @@ enum Action {
     Decide,
     Proceed,
     Finish(usize),
-    /// A job meets a damaged file.
+    /// A job encounters a damaged file.
     Damage(usize),
     Gap,
     Crash,
@@ -141,7 +143,7 @@ impl State {
         self.groups.iter().map(|it| it.writes).sum()
     }
 
-    /// The parts of the coordinator's next step. There are none if it has nothing to do.
+    /// Returns the parts of the coordinator's next step. The list is empty if it has nothing to do.
     fn decide(&self) -> Vec<Part> {
         let Ledger { series, stage, jobs, .. } = self.ledger;
         let is_running = jobs.iter().any(|it| matches!(it, Job::AwaitsRound | Job::Copying(_)));
@@ -294,7 +296,8 @@ impl Model for Deletion {
             let is_taken = !state.is_gone && takes_writes(group.freezes, group.is_deleting);
             offer(is_taken && state.writes() < self.writes, Action::Write(at));
         }
-        // The server looks at the table before it stores the job, so a deletion may come in between.
+        // Allow this even during a deletion. The server checks the table before it stores the job,
+        // so a deletion may begin in between.
         offer(state.request == Request::Unsent, Action::CreateBackup);
         offer(state.request == Request::Stored, Action::Answer);
         offer(is_active && state.is_protected, Action::SwitchRecoveryOff);

@@ -1,9 +1,13 @@
-//! The model of disaster recovery's choice of a time. Three tables take transactions, and each has rounds at its own pace.
-//! A history breaks off and begins again, recovery is switched off, a last round is lost, or the cluster recovers from the
-//! loss of a majority and forgets a series. In every state the cluster may be lost, and [`Plan`] then restores all tables from the archive alone.
+//! The model of how disaster recovery chooses the time to restore. Transactions write to three
+//! tables, and each table runs backup rounds at its own pace. The possible faults are these: a
+//! series has a gap and restarts, point-in-time recovery is turned off, a last round is lost, or
+//! the cluster recovers from the loss of a majority and forgets a series. The cluster may be lost
+//! in any state, and [`Plan`] then restores all tables from the archive alone.
 //!
-//! The rounds make their records with [`record`]. Each transaction has one time in both of its tables, as `backup-cut`
-//! checks. A look at an idle table is always right, and there is one cluster, in which no name is used twice.
+//! The rounds create their records with [`record`]. The model makes three assumptions: a
+//! transaction has the same timestamp in both of its tables, which `backup-cut` checks; the check
+//! that a table is idle is always right; and there is a single cluster, in which no table name is
+//! reused.
 
 use crate::Spec;
 use ringleader_core::backup::common_time::{NAMED_MAX, Peer, SET_BACK_MAX_MS, record};
@@ -13,10 +17,11 @@ use stateright::{Model, Property};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// The time between two transactions. A table that is two ticks behind sets the others back, but not one that is three.
+/// The time between two transactions. It is chosen so that a table that is two ticks behind makes
+/// the other tables restore to an earlier time, but a table that is three ticks behind does not.
 const TICK_MS: u64 = 400_000;
 
-/// How long after a transaction the rounds of its tick seal their time.
+/// The delay between a transaction and the time that the rounds of the same tick seal.
 const SEAL_MS: u64 = 5_000;
 
 const TICKS_MAX: u64 = 3;
@@ -48,13 +53,14 @@ struct Restores;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Writer {
     Present,
-    /// The present one in a cluster with more tables than a round can name.
+    /// The current release, in a cluster with more tables than a round can name.
     Crowded,
-    /// It leaves a table without a window out of the common time, and does not name it.
+    /// An earlier release, which leaves a table without a window out of the common time and does
+    /// not name that table.
     Earlier,
 }
 
-/// What the manifest of a round says.
+/// The contents of a round's manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Round {
     era: Era,
@@ -68,9 +74,9 @@ struct Table {
     has_recovery: bool,
     /// Whether the cluster has lost all knowledge of the table's series.
     is_forgotten: bool,
-    /// The end of the current series' window, according to the ledger.
+    /// The end of the current series' window, according to the backup catalog.
     end_ms: Option<u64>,
-    /// The last round of that series in the archive.
+    /// The last round of the current series that is in the archive.
     current: Option<Round>,
     /// The last round of a series that has ended.
     ended: Option<Round>,
@@ -89,7 +95,7 @@ struct Cluster {
     faults: u8,
 }
 
-/// What a restore has done, compared with what the cluster held.
+/// The result of a restore, compared with what the cluster held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct Verdict {
@@ -106,7 +112,7 @@ struct Verdict {
     /// Whether the series of all tables cover one recent time.
     has_shared_time: bool,
     has_new_era: bool,
-    /// Whether a table with a series from the new era has got a state from the old one.
+    /// Whether a table that has a series in the new era was restored to a state from the old era.
     returns_to_old_era: bool,
 }
 
@@ -118,22 +124,23 @@ enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// A tick passes, and a transaction writes the two other tables.
+    /// A tick passes, and a transaction writes the two tables other than `without`.
     Transact {
         without: usize,
     },
-    /// After a gap, it completes the first copy of a new series.
+    /// A table runs a round. After a gap, the round completes the first copy of a new series.
     Round {
         table: usize,
     },
-    /// The archive has the round at first, and then loses it.
+    /// A table runs a round, but the archive later loses it.
     LostRound {
         table: usize,
     },
     Gap {
         table: usize,
     },
-    /// The series stays in the archive, unless the table gets a backup instead.
+    /// Point-in-time recovery is turned off for a table. Its series stays in the archive, unless an
+    /// on-demand backup replaces it.
     SwitchOff {
         table: usize,
         has_backup: bool,
@@ -142,13 +149,15 @@ enum Action {
     Recover {
         forgotten: usize,
     },
-    /// The cluster is lost. With a time, the operator accepts older states.
+    /// The cluster is lost and restored from the archive. By giving an explicit time, the operator
+    /// accepts older states.
     Restore {
         time: Time,
     },
 }
 
-/// Each era has a branch of its own. No time in the model is late enough for two branches to count as rival copies.
+/// Returns the identity of the cluster that wrote in this era. Each era has its own branch. No time
+/// in the model is late enough for two branches to count as rival copies.
 fn written_in(era: Era) -> restore::Writer<'static> {
     let since_ms = if era == Era(0) { 0 } else { u64::MAX };
     restore::Writer { cluster: "lost", era, branch: era.0 + 1, since_ms }
@@ -167,7 +176,7 @@ impl Cluster {
         if self.writer == Writer::Crowded { 1 } else { NAMED_MAX }
     }
 
-    /// The times of the transactions that have written a table.
+    /// Returns the times of the transactions that have written to a table.
     fn writes(&self, table: usize) -> impl Iterator<Item = u64> {
         (1..).zip(&self.spared).filter(move |it| *it.1 != table).map(|it| tick_ms(it.0))
     }
@@ -324,7 +333,8 @@ impl Model for Restores {
         let State::Running(cluster) = state else { return };
         let at = Time::At(cluster.now_ms() - SEAL_MS);
         actions.extend([Time::Common, at].map(|time| Action::Restore { time }));
-        // The first transaction makes two of the tables alike, so one pair stands for all.
+        // The tables are symmetric at first, so it is enough to try one pair for the first
+        // transaction.
         let choices = match cluster.spared.len() as u64 {
             0 => 1,
             TICKS_MAX.. => 0,
@@ -334,7 +344,8 @@ impl Model for Restores {
         for (table, own) in cluster.tables.iter().enumerate().filter(|it| it.1.has_recovery) {
             let has_round = cluster.rounds < ROUNDS_MAX && own.end_ms < Some(cluster.now_ms());
             actions.extend(has_round.then_some(Action::Round { table }));
-            // For the same reason, the third table has no fault.
+            // The first transaction writes both the second and the third table, so by symmetry the
+            // third needs no faults.
             if cluster.faults < FAULTS_MAX && table < 2 {
                 actions.push(Action::Gap { table });
                 actions.extend(
@@ -344,7 +355,7 @@ impl Model for Restores {
                 actions.extend(
                     [false, true].map(|has_backup| Action::SwitchOff { table, has_backup }),
                 );
-                // Only a round that names the table can reveal such a loss.
+                // A lost round can be detected only if another round names its table.
                 let is_named = cluster.writer != Writer::Crowded;
                 actions.extend((has_round && is_named).then_some(Action::LostRound { table }));
             }

@@ -1,7 +1,9 @@
-//! The model of what expires from the archive of one table. Its series has rounds and new copies, and breaks off once.
-//! The recovery period changes, a job reads the oldest time on offer, and the expiry time runs backwards once.
+//! The model of expiry in one table's archive. The table's series has rounds and new copies, and
+//! one gap. The recovery period may change, a job may read the oldest restorable time, and the
+//! clock that governs expiry may jump back once.
 //!
-//! A deletion is decided by [`Retention`] and takes effect in a later step. A set of round numbers stands for the files.
+//! [`Retention`] decides on a deletion, which takes effect in a later step. Files are represented
+//! by the numbers of their rounds.
 
 use crate::Spec;
 use ringleader_core::backup::retention::{
@@ -10,7 +12,7 @@ use ringleader_core::backup::retention::{
 use ringleader_core::backup::{Base, Timeline};
 use stateright::{Model, Property};
 
-/// Two ticks are longer than the longest recovery period.
+/// The length of a tick, chosen so that two ticks exceed the longest recovery period.
 const TICK_DAYS: u64 = 18;
 const TICK_MS: u64 = TICK_DAYS * DAY_MS;
 
@@ -42,14 +44,14 @@ struct Expiries;
 /// The files of a series.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Series {
-    /// What each round has left.
+    /// The timeline after each round.
     rounds: Vec<Timeline>,
-    /// The earlier rounds are deleted.
+    /// The first round whose files still exist. All earlier rounds have been deleted.
     kept_from: u64,
 }
 
 impl Series {
-    /// The first round that reaches a time, and the copy from which that time is restored.
+    /// Returns the first round that reaches a time, and the copy from which that time is restored.
     fn locate(&self, unix_ms: u64) -> Option<(u64, Base)> {
         let (round, timeline) = (0..).zip(&self.rounds).find(|it| it.1.reaches(unix_ms))?;
         Some((round, timeline.base.filter(|it| it.from_ms <= unix_ms)?))
@@ -65,10 +67,10 @@ impl Series {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
-    /// The true time, and how far the expiry time is behind it.
+    /// The true time. The clock that governs expiry is `lag_ms` behind it.
     now_ms: u64,
     lag_ms: u64,
-    /// The last one is the current series.
+    /// All series, oldest first. The last is the current series.
     series: Vec<Series>,
     recovery_days: Option<u64>,
     since_ms: u64,
@@ -82,7 +84,7 @@ struct State {
     job: Option<(Window<usize>, u64)>,
     /// The earliest time that every recovery period so far has included.
     promised_ms: u64,
-    /// When a rollback has ended the first series.
+    /// The time at which a rollback ended the first series, if it did.
     precious: Option<u64>,
     ticks: u8,
     rounds: u8,
@@ -92,7 +94,7 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Wait,
-    /// With a copy, it stands for all the rounds that the copy takes.
+    /// A round runs. If it makes a copy, the action includes all the rounds that the copy takes.
     Round {
         copies: bool,
     },
@@ -139,7 +141,7 @@ impl State {
         self.retention().next_expiry(self.expiry_ms(), self.job.map(|it| it.0).as_slice())
     }
 
-    /// Runs one round, and further ones until a copy that has begun is in use.
+    /// Runs one round. If a copy has begun, runs further rounds until that copy is in use.
     fn round(&mut self, mut copies: bool) {
         let id = self.series.len() - 1;
         let mut timeline = self.series[id].rounds.last().copied().unwrap_or_default();
@@ -157,7 +159,7 @@ impl State {
         }
     }
 
-    /// The times at which anything can have happened.
+    /// Returns every tick so far. Events happen only at these times.
     fn times(&self) -> impl Iterator<Item = u64> + use<> {
         (0..=self.now_ms / TICK_MS).map(|it| it * TICK_MS)
     }
@@ -250,7 +252,8 @@ impl Model for Expiries {
                 }
             }
         }
-        // While recovery is off, nothing is promised up to the present.
+        // While point-in-time recovery is off, no time up to the present is promised to be
+        // restorable.
         let earliest_ms = |it: &State| {
             it.recovery_days.map_or(it.now_ms + 1, |days| it.now_ms.saturating_sub(days * DAY_MS))
         };

@@ -1,8 +1,9 @@
 //! A global index that is fed from change records while the table and the index split.
 //!
-//! An item's value is its key in the index, so each write moves its entry between the two index tokens. The
-//! items are older than the index, and get there by backfill. A batch that a leader has read stays in flight
-//! for any time: it can be delivered again, late, or in part, as if by a deposed leader with a stale map.
+//! An item's value is its key in the index, so each write moves the item's entry between the two
+//! index tokens. The items exist before the index, and enter it by backfill. A batch that a leader
+//! has read may stay in flight indefinitely. It can be delivered again, late or in part, as if by a
+//! deposed leader with a stale map.
 //!
 //! | property | statement |
 //! |---|---|
@@ -35,12 +36,12 @@ fn position(token: Token) -> usize {
     usize::try_from(token.0).expect("the model has few tokens")
 }
 
-/// What a record does to the entry of `item` at `token`.
+/// The effect of a change record on the index entry of `item` at `token`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Update {
     sequence: u64,
     item: u8,
-    /// Counts the item's records.
+    /// The number of the record among the item's records.
     version: u8,
     token: u8,
     is_put: bool,
@@ -56,7 +57,7 @@ struct TablePartition {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct IndexPartition {
     range: KeyRange,
-    /// By the first token of the source.
+    /// The watermark for each source partition, indexed by the source's first token.
     watermarks: [Watermark; TABLE_TOKENS],
 }
 
@@ -81,7 +82,7 @@ pub(super) struct Batch {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
-    /// In the order of their ranges.
+    /// The table's partitions, sorted by range.
     table: Vec<TablePartition>,
     index: Vec<IndexPartition>,
     items: [Item; TABLE_TOKENS],
@@ -211,7 +212,8 @@ impl Model for Indexes {
             actions.extend(needs_backfill.then_some(Action::Backfill { item }));
         }
         if state.table.len() <= self.splits {
-            // The lower token first: the second split divides the right half of the first.
+            // Split after token 0 first, so that the second split divides the right child of the
+            // first.
             actions.push(Action::SplitTable { after: u8::from(state.table.len() > 1) });
         }
         actions.extend((state.index.len() == 1).then_some(Action::SplitIndex));

@@ -1,7 +1,8 @@
 //! Models of the two readers of change records: streams and partitioned global indexes.
 //!
-//! Each partition is one state that changes atomically, because its replication group applies one log. A
-//! failover shows as a clock that goes back, and as work of an earlier leader that still arrives.
+//! Each partition is modeled as a single state that changes atomically, because its replication
+//! group applies one log. A failover appears as a clock that jumps back, and as late messages from
+//! the previous leader.
 
 mod index;
 #[doc(hidden)]

@@ -12,10 +12,10 @@ use ringleader_core::keyspace::range::{KeyRange, Token};
 use stateright::{Model, Property};
 use std::collections::BTreeMap;
 
-/// Each item has a token of its own.
+/// The number of items. Each item has its own token.
 const ITEMS: u8 = 3;
 
-/// What the clock of a partition's leader may show at any step.
+/// The times that the clock of a partition's leader may show at any step.
 const CLOCKS: [u64; 2] = [0, 9];
 
 #[derive(Clone, Copy, Debug)]
@@ -41,11 +41,12 @@ pub struct Partition {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    /// In the order of their ranges.
+    /// The partitions, sorted by range.
     pub partitions: Vec<Partition>,
     /// How often each item was written.
     written: [u8; ITEMS as usize],
-    /// The consumer's iterator for each shard that it has begun; none once the shard is finished.
+    /// The consumer's position in each shard that it has started to read. `None` once the shard is
+    /// finished.
     pub positions: BTreeMap<ShardId, Option<u64>>,
     /// The last version of each item that the consumer has seen.
     pub seen: [u8; ITEMS as usize],

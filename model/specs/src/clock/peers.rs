@@ -1,7 +1,8 @@
 //! The model of three nodes that compare their [`Clock`]s while the machines are set to another time and back.
 //!
-//! Time passes in rounds. In each round, every node that is not cut off compares its clock once, in any order. All
-//! machines show the same time, so the model leaves their median to the module `votes`.
+//! Time passes in rounds. In each round, every node that is not cut off compares its clock once, in
+//! any order. All machines show the same time, so taking the median of different times is left to
+//! the module `votes`.
 
 use crate::{Spec, Tier};
 use ringleader_core::clock::{Clock, STEP_HOLD_MS};
@@ -39,20 +40,22 @@ enum Link {
     Healed,
 }
 
-/// The monotonic clock shows the true time, so an offset is an error.
+/// The model's state. The monotonic clock shows the true time, so any nonzero offset is an error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     clocks: [Clock; NODES],
     now: i64,
-    /// The offset that the machines show, and since when.
+    /// The offset that the machines show, and the time since which they have shown it.
     shown: (i64, i64),
-    /// The nodes that have compared their clocks since the round began, and since their last restart.
+    /// For each node, whether it has compared its clock since the later of the round's start and
+    /// its last restart.
     compared: [bool; NODES],
-    /// The last step, or the last event after which fewer than two connected nodes may remember that step.
+    /// The time of the last clock step, or of the last later event that may have left fewer than
+    /// two connected nodes that remember the step.
     waits_since: i64,
     link: Link,
     has_followed: bool,
-    /// Whether a node has followed a step that had not lasted long enough.
+    /// Whether a node has followed a clock step before the step had lasted long enough.
     was_early: bool,
     steps: u8,
     restarts: u8,
@@ -70,7 +73,7 @@ enum Action {
         node: usize,
     },
     Heal,
-    /// Ends the round, and perhaps sets the machines' clocks.
+    /// Ends the round. If `steps` is true, the machines' clocks then jump.
     Wait {
         steps: bool,
     },
@@ -127,7 +130,7 @@ impl Model for Peers {
             actions.extend(state.connected().map(|node| Action::Restart { node }));
         }
         match state.link {
-            // The nodes are alike, so one of them stands for all.
+            // The nodes are interchangeable, so it is enough to cut off node 0.
             Link::Whole => actions.push(Action::CutOff { node: 0 }),
             Link::Cut { .. } => actions.push(Action::Heal),
             Link::Healed => {}

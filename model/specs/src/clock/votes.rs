@@ -1,6 +1,8 @@
-//! The model of three [`Timekeeper`]s whose machines are set to a wrong time one by one. A node hears one peer or both,
-//! in either order, so any node may be down or cut off. Nodes restart, with or without a stored time, and an operator may
-//! accept a time. After every step, a new router asks each set of nodes.
+//! The model of three [`Timekeeper`]s whose machines are set to a wrong time one by one. In a
+//! comparison, a node hears from one peer or from both, in either order, which covers any node
+//! being down or cut off. Nodes may restart, with or without a stored time, and an operator may
+//! accept a time. After every step, the model checks what a new router would conclude from each
+//! subset of the nodes.
 //!
 //! A comparison takes no time, and there is only one wrong time.
 
@@ -13,7 +15,8 @@ const NODES: usize = 3;
 const START_MS: i64 = 86_400_000;
 const ERRORS_MS: [i64; 2] = [3_600_000, -3_600_000];
 
-/// A wait outlasts both the hold of a step and the doubt after it.
+/// The length of a wait. It exceeds both the time for which a clock step is held back and the
+/// hold-down period that follows.
 const WAIT_MS: i64 = DOUBT_MIN_MS;
 
 const COMPARISONS_MAX: u8 = 3;
@@ -42,7 +45,7 @@ pub(super) fn spec() -> Spec {
 
 struct Votes;
 
-/// The monotonic clock shows the true time, so an offset is an error.
+/// The model's state. The monotonic clock shows the true time, so any nonzero offset is an error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     nodes: [Timekeeper; NODES],
@@ -50,9 +53,9 @@ struct State {
     error: i64,
     /// The machines that show the error.
     is_wrong: [bool; NODES],
-    /// When most machines first showed it.
+    /// The time at which a majority of the machines first showed the error.
     wrong_since: Option<i64>,
-    /// Whether the cluster has had the right to let data expire by the wrong time, and has used that right.
+    /// Whether the cluster has legitimately accepted the wrong time, so that data may expire by it.
     is_believed: bool,
     /// The property that the last comparison has violated.
     broken: Option<&'static str>,
@@ -63,7 +66,7 @@ struct State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// The node hears the `first` peer, and then perhaps the other.
+    /// The node hears from the peer `first`, and then from the other peer if `hears_both` is true.
     Compare {
         node: usize,
         first: usize,
@@ -113,7 +116,8 @@ impl State {
             Timekeeper::new(Role::Node, clock.filter(|_| !reboots), reading.filter(|_| reboots));
     }
 
-    /// Judges the node after each answer, because a node that has just started takes writes from the first answer on.
+    /// Runs one comparison of a node with its peers. Checks the properties after each answer,
+    /// because a node that has just started accepts writes as soon as it has the first answer.
     fn compare(&mut self, node: usize, peers: &[usize]) {
         let (before, moment) = (self.nodes[node], self.moment(node));
         let mut comparison = before.compare();
@@ -153,7 +157,8 @@ impl State {
         }
     }
 
-    /// For each set of nodes, as a mask of bits, a router that has asked just those. It shares the first node's machine.
+    /// Returns, for each nonempty set of nodes as a bit mask, a new router that has asked exactly
+    /// those nodes. The router runs on the first node's machine.
     fn routers(&self) -> impl Iterator<Item = (usize, Timekeeper)> {
         let votes = [0, 1, 2].map(|it| self.vote(it));
         (1..1 << NODES).map(move |asked: usize| {
@@ -207,7 +212,7 @@ impl Model for Votes {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        // Nothing but a comparison changes a node's time, so the last step is one.
+        // Stop after the last comparison, because only a comparison changes a node's time.
         if state.comparisons == COMPARISONS_MAX {
             return;
         }
@@ -243,7 +248,8 @@ impl Model for Votes {
                 if !may_accept(own, &others.collect::<Vec<_>>()) {
                     return None;
                 }
-                // The operator answers for the time of most machines.
+                // If the operator accepts the wrong time that most machines show, expiry by that
+                // time is not a violation.
                 next.is_believed |= own > 0 && state.is_majority_wrong();
                 for node in 0..NODES {
                     next.nodes[node].accept(own, state.now, 0);

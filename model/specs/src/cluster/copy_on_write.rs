@@ -1,4 +1,5 @@
-//! A copy-on-write value that remembers its hash. A step then copies and hashes only what it changes.
+//! A copy-on-write value that caches its hash, so that a step copies and hashes only what it
+//! changes.
 
 use ringleader_engine::search::fingerprint::{Fingerprint, Width, of_value};
 use std::fmt::{self, Debug};

@@ -1,9 +1,16 @@
-//! Models of whole nodes with real Raft groups, kept small by bounding the deviations from a calm run.
+//! Models of whole nodes with real Raft groups. They stay small by bounding the number of
+//! deviations from a *calm* run.
 //!
-//! In a calm run, packets arrive in the order in which they were sent, and timers, requests and background
-//! work happen in any order whenever no packet is in flight. Each of these is one *deviation*: a packet is
-//! lost; a packet is delayed, and arrives at any later calm moment or never; an event happens while packets
-//! are in flight; a node suffers a fault. A model explores every run with at most so many deviations.
+//! In a calm run, packets arrive in the order in which they were sent. Timers, requests and
+//! background work happen in any order, but only while no packet is in flight. Each of the
+//! following counts as one *deviation*:
+//!
+//! - A packet is lost.
+//! - A packet is delayed. It arrives at any later moment when no packet is in flight, or never.
+//! - An event happens while packets are in flight.
+//! - A node suffers a fault.
+//!
+//! A model explores every run whose number of deviations is within its bound.
 //!
 //! Source: delay-bounded scheduling (Emmi, Qadeer and Rakamarić, POPL 2011).
 
@@ -20,29 +27,29 @@ use stateright::{Model, Property};
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
 
-/// A cascade of more packets than this never ends.
+/// The number of packets after which a cascade of deliveries is assumed never to end.
 const CASCADE_MAX: usize = 2_000;
 
-/// What an event means for the search.
+/// The kind of an event, which decides how the search treats it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// It will happen if it stays possible, so progress may depend on it.
+    /// The event eventually happens if it stays enabled, so progress may depend on it.
     Fair,
-    /// It may never happen.
+    /// The event may never happen.
     Optional,
-    /// It is a deviation even when no packet is in flight.
+    /// The event is a fault, and counts as a deviation even when no packet is in flight.
     Fault,
 }
 
-/// The nodes of a model. The value itself holds the bounds.
+/// The behavior of a model's nodes. A value of the implementing type holds the model's bounds.
 pub(crate) trait Cluster: Send + Sync + Sized + 'static {
     type Nodes: Clone + Debug + Hash + Send + Sync;
     type Packet: Clone + Debug + Hash + Ord + Send + Sync;
     type Event: Clone + Debug;
 
-    /// The first state, usually the end of a script.
+    /// Returns the initial state, which is usually built by playing a script.
     fn start(&self) -> State<Self>;
-    /// What may happen next, and at which node.
+    /// Returns the events that may happen next, each with its kind and its node.
     fn events(&self, state: &State<Self>) -> Vec<(Kind, u8, Self::Event)>;
     fn happen(&self, state: &mut State<Self>, node: u8, event: Self::Event);
     fn receive(&self, state: &mut State<Self>, letter: Letter<Self::Packet>);
@@ -57,7 +64,7 @@ pub(crate) trait Cluster: Send + Sync + Sized + 'static {
         panic!("the nodes never stop sending: {:?}", state.network);
     }
 
-    /// One step of a script: an event and all that follows from it.
+    /// Plays one step of a script: runs an event, and delivers all packets that result from it.
     fn play(&self, state: &mut State<Self>, node: u8, event: Self::Event) {
         self.happen(state, node, event);
         self.settle(state);
@@ -82,7 +89,8 @@ impl<N, P> World<N, P> {
         Self { nodes, network: Network::default(), deviations: 0, violated: Vec::new() }
     }
 
-    /// Records a violation of `property` unless `holds`. Only steps see the states within a cascade.
+    /// Records a violation of `property` unless `holds` is true. Steps must check this way, because
+    /// the model's properties do not see the states within a cascade.
     pub(crate) fn require(&mut self, property: &'static str, holds: bool) {
         if !holds && self.upholds(property) {
             self.violated.push(property);
@@ -103,17 +111,17 @@ pub(crate) enum Action<E, P> {
     DeliverLate(Letter<P>),
 }
 
-/// How far a run may be from a calm one.
+/// A bound on how far a run may deviate from a calm run.
 #[derive(Clone, Copy)]
 pub(crate) enum Bound {
-    /// So many deviations of any kind.
+    /// At most this many deviations of any kind.
     Deviations(u8),
-    /// So many faults of nodes, at any moment, and no other deviation.
+    /// At most this many node faults, at any moment, and no other deviation.
     Faults(u8),
 }
 
 impl Bound {
-    /// The same kind of bound, with the count that the user has chosen.
+    /// Returns the same kind of bound, with the count that the user has chosen.
     pub(crate) fn chosen(self, parameters: &mut Parameters) -> Self {
         match self {
             Self::Deviations(count) => {
@@ -155,7 +163,8 @@ impl<C: Cluster> Bounded<C> {
         Self { cluster, deviations, allows_only_faults }
     }
 
-    /// The catalog entry for a cluster of `nodes` columns, whose replicas are [`Raft`]s. `bounds` describes it.
+    /// Builds the catalog entry for a cluster whose replicas are [`Raft`]s. `nodes` is the number
+    /// of columns in its diagrams, and `bounds` describes the cluster.
     pub(crate) fn spec(
         title: (&'static str, &'static str),
         (nodes, bounds): (u8, &str),
@@ -166,7 +175,7 @@ impl<C: Cluster> Bounded<C> {
         Self::spec_with_slow_disks(title, (nodes, bounds), cluster, bound).bounds(described)
     }
 
-    /// The same for a cluster that syncs its logs in steps of their own.
+    /// Builds the catalog entry for a cluster whose log syncs are separate steps.
     pub(crate) fn spec_with_slow_disks(
         (name, question): (&'static str, &'static str),
         (nodes, bounds): (u8, &str),
@@ -245,7 +254,8 @@ impl<C: Cluster> Model for Bounded<C> {
                 self.cluster.receive(&mut state, letter);
             }
         }
-        // Without a deviation left there is no choice, so the whole cascade is one step.
+        // Once no deviation is left, the deliveries are deterministic, so run the whole cascade as
+        // one step.
         if state.deviations == self.deviations {
             self.cluster.settle(&mut state);
         }

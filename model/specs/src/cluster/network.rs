@@ -1,4 +1,5 @@
-//! One queue of packets for the whole cluster, the packets that were delayed, and an isolated node.
+//! The modeled network: one packet queue for the whole cluster, a set of delayed packets, and at
+//! most one isolated node.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -14,7 +15,7 @@ pub(crate) struct Letter<P> {
 pub(crate) struct Network<P> {
     queue: VecDeque<Letter<P>>,
     late: BTreeSet<Letter<P>>,
-    /// Nothing that this node sends or is sent from now on arrives.
+    /// The node that is cut off, if any. Packets that are sent to or from it are dropped.
     pub(crate) isolated: Option<u8>,
 }
 
@@ -39,7 +40,7 @@ impl<P: Ord> Network<P> {
         }
     }
 
-    /// The oldest packet in flight.
+    /// Returns the oldest packet in flight.
     pub(crate) fn next(&self) -> Option<&Letter<P>> {
         self.queue.front()
     }

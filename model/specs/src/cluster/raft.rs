@@ -8,7 +8,7 @@ use ringleader_core::quorum::ReplicaSet;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// The configuration of replica `id` of three, with pre-vote and trimming.
+/// Returns the configuration of replica `id` in a group of three, with pre-vote and log trimming.
 pub(crate) fn config(id: u8) -> Config {
     Config {
         id: ReplicaId(id),
@@ -41,7 +41,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
         }
     }
 
-    /// The replica after a crash.
+    /// Returns the replica as it would be after a crash.
     pub(crate) fn restarted(&self, config: &Config, checkpointed: LogIndex) -> Self {
         Self::recover(config, Durable::clone(&self.disk), checkpointed)
     }
@@ -56,12 +56,13 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
         self.group.rebase(span, IoNumber::NONE);
     }
 
-    /// Takes a step and syncs its writes. Returns the other effects, without those on timers.
+    /// Takes a step and syncs its writes. Returns the remaining effects, except for those that arm
+    /// or disarm timers.
     pub(crate) fn step(&mut self, input: Input<Group<C>>) -> Vec<Effect<Group<C>>> {
         self.call(|group, effects| group.step(Tick(0), input, effects))
     }
 
-    /// The same for any method that has effects.
+    /// Calls any method of the group that has effects, and handles the effects as `step` does.
     pub(crate) fn call(
         &mut self,
         method: impl FnOnce(&mut Group<C>, &mut Effects<Group<C>>),

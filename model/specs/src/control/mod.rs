@@ -1,9 +1,12 @@
-//! The control plane: the real planner, agents and registries around abstract replication groups.
+//! Models of the control plane, which run the real planner, agents and registries around abstract
+//! replication groups.
 //!
-//! In a *round* the groups make progress, every running node reports, the planner plans, and its orders
-//! arrive. Between rounds anything in the model's budget of faults may happen. So the search covers every
-//! schedule that departs from the orderly one in a bounded number of places. A group is one atomic log;
-//! the models of Raft justify that. Like Raft, it refuses a removal that would leave too few copies.
+//! In a *round*, the groups make progress, every running node reports, the planner plans, and its
+//! orders arrive. Between rounds, any fault in the model's budget may happen. The search thus
+//! covers every schedule that deviates from the fault-free one a bounded number of times.
+//!
+//! A group is modeled as one atomic log, which the Raft models justify. Like Raft, it refuses a
+//! removal that would leave too few copies.
 
 mod world;
 
@@ -15,7 +18,7 @@ use ringleader_core::ids::Tick;
 use stateright::{Model, Property};
 use world::World;
 
-/// A run that takes more rounds than this has stopped making progress.
+/// The number of rounds after which a run is considered to have stopped making progress.
 const ROUNDS_MAX: u64 = 150;
 
 /// How often each fault may still happen.
@@ -24,7 +27,7 @@ struct Budget {
     delays: u8,
     elections: u8,
     failovers: u8,
-    /// Whether a deposed planner may run once more.
+    /// The number of further rounds that a deposed planner may run.
     revivals: u8,
     mutes: u8,
     kills: u8,
@@ -38,10 +41,10 @@ struct Budget {
     resizes: u8,
 }
 
-/// What the cluster holds at first, on nodes 0 to 2.
+/// The initial contents of the cluster, which are on nodes 0 to 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
-    /// Partitions that ask for nothing.
+    /// Partitions that request nothing from the control plane.
     Partition,
     /// One partition that asks for a split.
     Split,
@@ -57,7 +60,7 @@ enum Action {
     /// A round in which the report of a node is late.
     RoundWithout(NodeId),
     Deliver(usize),
-    /// Another member takes over, and the previous leader does not notice.
+    /// Another member becomes the group's leader, and the previous leader does not notice.
     Elect(GroupId, NodeId),
     /// A new planner starts, and the previous one does not notice.
     Failover,
@@ -73,7 +76,8 @@ enum Action {
     Stall,
     Unstall,
     DropTable,
-    /// What was detached is deleted and created again under its name, as an index can be, between two reports.
+    /// Between two reports, the detached table is deleted and created again under the same name, as
+    /// can happen to an index.
     Recreate,
     /// Other data takes all the room that is left on the node's disk.
     Fill(NodeId),
@@ -81,13 +85,14 @@ enum Action {
     SetCopies(u8),
 }
 
-/// Whether the planner evens out the nodes.
+/// Whether the planner balances the load across the nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rebalancing {
     Off,
     On,
-    /// A new planner takes over after each move, and every counter starts again. Clocks, terms and versions
-    /// otherwise only grow, so this is what turns moves that repeat into a cycle of states.
+    /// Rebalancing is on, and after each move a new planner takes over and every counter is reset.
+    /// Clocks, terms and versions would otherwise only grow, so the reset is what makes endlessly
+    /// repeating moves appear as a cycle of states.
     Restarting,
 }
 
@@ -98,12 +103,14 @@ struct Control {
     zones: &'static [&'static str],
     /// The load of each of the first groups, in percent of a node.
     loads: &'static [u32],
-    /// The nodes with small disks, each with the bytes that its disk takes. A replica has [`world::REPLICA_BYTES`].
+    /// The nodes with small disks, each with its capacity in bytes. A replica takes
+    /// [`world::REPLICA_BYTES`].
     small_disks: &'static [(u64, u64)],
-    /// Whether no client writes. Raft then takes the replica of a dead node for up to date, and refuses no removal.
+    /// Whether the cluster has no client writes. If so, Raft regards the replica of a dead node as
+    /// up to date, and refuses no removal.
     is_quiet: bool,
     rebalancing: Rebalancing,
-    /// Faults strike only these nodes; the others are like them.
+    /// The nodes that faults may strike. The other nodes are equivalent to these by symmetry.
     victims: &'static [u64],
     budget: Budget,
     slots: u8,
@@ -208,7 +215,7 @@ impl Model for Control {
         offer(world.is_stalled, Action::Unstall);
         offer(left.drops > 0, Action::DropTable);
         offer(left.recreations > 0, Action::Recreate);
-        // The quiet model asks only about groups that shrink after a node has died.
+        // The quiet model covers only groups that shrink after a node has died.
         let (counts, may_kill): (&[u8], _) =
             if self.is_quiet { (&[1, 2], world.copies.is_none()) } else { (&[1, 2, 3, 5], true) };
         for &copies in counts {
@@ -401,7 +408,8 @@ fn with_disks_and_copies() -> Vec<Spec> {
             "control-copies",
             "whether a home group and a partition follow the number of copies up and down",
             "5 nodes, 1 table detached, the copies set twice to 1, 2, 3 or 5",
-            // A home group leaves the first slots to the configured nodes.
+            // Allow more slots, because a home group reserves the first ones for the configured
+            // nodes.
             Control { slots: 12, ..model(Start::Home, &[], Budget { resizes: 2, ..none }) },
         )
         .build(),

@@ -21,15 +21,16 @@ use std::collections::BTreeMap;
 
 const TABLE: u128 = 1;
 
-/// The cluster is idle after so many rounds without an event. No timer of the planner is longer.
+/// The number of rounds without an event after which the cluster counts as idle. No timer of the
+/// planner is longer than this.
 const QUIET_ROUNDS: u32 = 12;
 
-/// What the log of a group has decided.
+/// The state that a group's log has committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Log {
     term: u64,
     pub(super) members: Membership,
-    /// Counts the configurations.
+    /// The number of the current configuration, which stands in for its log index.
     index: u64,
     owned: Option<Descriptor>,
     defines_table: bool,
@@ -41,16 +42,17 @@ pub(super) struct Group {
     pub(super) log: Log,
     leader: Option<NodeId>,
     learner: Option<Change>,
-    /// A leader of an earlier term, with the log as it knew it. It commits nothing.
+    /// A deposed leader from an earlier term, with the log as that leader last knew it. It can
+    /// commit nothing.
     deposed: Option<(NodeId, Log)>,
-    /// The configuration that each node knows to be committed.
+    /// For each node, the latest configuration that it knows to be committed.
     known: BTreeMap<NodeId, u64>,
-    /// The configuration that removed each slot.
+    /// For each removed slot, the configuration that removed it.
     removed: BTreeMap<ReplicaId, u64>,
-    /// Its parent and its initial configuration.
+    /// The group's parent and its initial configuration, if it was forked from another group.
     origin: Option<(GroupId, Birth)>,
     has_had_leader: bool,
-    /// The load that it puts on its leader's node, in percent.
+    /// The load that the group puts on its leader's node, in percent.
     load: u32,
 }
 
@@ -77,7 +79,7 @@ struct Node {
     registry: Registry,
     store: u64,
     zone: &'static str,
-    /// The bytes that its disk takes, unless those are unlimited.
+    /// The capacity of the node's disk in bytes, or `None` if it is unlimited.
     capacity: Option<u64>,
     is_dead: bool,
 }
@@ -96,7 +98,7 @@ impl Node {
     }
 }
 
-/// What has happened on the way to a state.
+/// The notable events that have happened on the path to a state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "independent events")]
 pub(super) struct Seen {
@@ -110,7 +112,7 @@ pub(super) struct Seen {
     removal_before_child_leads: bool,
     revision_reused: bool,
     drop: bool,
-    /// The partition of what [`Action::Recreate`] has deleted.
+    /// The partition of the table that [`Action::Recreate`] has deleted.
     replaced: Option<GroupId>,
 }
 
@@ -132,10 +134,11 @@ pub(super) struct World {
     pub(super) is_idle: bool,
     wants_fork: bool,
     is_quiet: bool,
-    /// The number of replicas that the operator has set, and the lowest that it has been.
+    /// The number of replicas that the operator has set, if any. `fewest_copies` is the lowest that
+    /// this number has been.
     pub(super) copies: Option<u8>,
     fewest_copies: u8,
-    /// Where the first groups were when the clock started.
+    /// The placement of the initial groups at time 0.
     origin: Vec<Placement>,
     pub(super) budget: Budget,
     pub(super) seen: Seen,
@@ -150,7 +153,7 @@ impl World {
         world
     }
 
-    /// A cluster before its first round.
+    /// Returns a cluster with this placement, before its first round.
     fn placed(model: &Control, origin: Vec<Placement>, stored: State) -> Self {
         let policy = model.policy();
         let node =
@@ -205,7 +208,7 @@ impl World {
         }
     }
 
-    /// Returns false if the action is not possible after all.
+    /// Applies an action. Returns false if the action turns out not to be possible.
     pub(super) fn act(&mut self, action: Action, policy: Policy) -> bool {
         self.is_idle = false;
         let left = &mut self.budget;
@@ -291,7 +294,7 @@ impl World {
         !self.nodes[&node].is_dead && self.paused != Some(node)
     }
 
-    /// The slot of the replica that runs on a node.
+    /// Returns the slot of the group's replica on a node, if the node is running.
     fn slot(&self, group: GroupId, node: NodeId) -> Option<ReplicaId> {
         self.nodes[&node].registry.record(group).filter(|_| self.runs(node)).map(|it| it.seat.slot)
     }
@@ -310,7 +313,7 @@ impl World {
         self.groups[&id].leader != Some(node) && self.may_lead(id, node)
     }
 
-    /// Replaces the planner by one that knows only the stored state, and returns the old one.
+    /// Replaces the planner with one that knows only the stored state, and returns the old planner.
     fn restart_planner(&mut self, policy: Policy) -> Planner {
         self.nodes.values_mut().for_each(|it| it.agent.start_afresh());
         let mut planner = Planner::new(self.stored.clone(), policy, Tick(self.now));
@@ -318,7 +321,7 @@ impl World {
         std::mem::replace(&mut self.planner, planner)
     }
 
-    /// Returns whether anything happened.
+    /// Runs one round, and returns whether anything happened.
     fn round(&mut self, policy: Policy, delays: bool) -> bool {
         self.now += 1;
         let before = self.groups.clone();
@@ -348,7 +351,8 @@ impl World {
         true
     }
 
-    /// The deposed planner hears from every running node and plans, until it has an update.
+    /// Lets the deposed planner collect reports from every running node and plan, until it produces
+    /// an update.
     fn deposed_round(&mut self, policy: Policy) -> bool {
         let Some(mut planner) = self.deposed.take() else { return false };
         let mut agents: Vec<Agent> =
@@ -364,7 +368,8 @@ impl World {
         let revision = self.stored.counters.revision;
         if self.stored.apply(&plan.update) {
             self.seen.revision_reused |= self.stored.counters.revision <= revision;
-            // Its write shows that the other planner has lost its term.
+            // The deposed planner's write succeeded, which means that the current planner has lost
+            // its term.
             self.restart_planner(policy);
             for (node, orders) in plan.orders {
                 self.obey(node, orders);
@@ -373,7 +378,8 @@ impl World {
         true
     }
 
-    /// Lets a group start its replicas, elect, promote its learner and spread its commit index.
+    /// Lets a group start its replicas, elect a leader, promote its learner and propagate its
+    /// commit index.
     fn replicate(&mut self, id: GroupId) {
         let mut group = self.groups[&id].clone();
         let running: Vec<NodeId> = self.nodes.keys().copied().filter(|&it| self.runs(it)).collect();
@@ -408,7 +414,8 @@ impl World {
         let children_lead = self.groups.values().filter(is_parent).all(|it| it.has_had_leader);
         let others =
             self.nodes.iter().filter_map(|(&node, it)| Some((node, it.registry.record(id)?)));
-        // A dead node keeps its record of a slot that has gone to another.
+        // Ignore nodes that are not in the peer list. A dead node keeps its record even after its
+        // slot has been given to another node.
         let is_listed =
             |node| self.stored.groups.get(&id).is_none_or(|it| it.roster.on_node(node).is_some());
         let others: Vec<_> =
@@ -431,7 +438,7 @@ impl World {
         }
     }
 
-    /// Has every running node observe its replicas, and returns those nodes.
+    /// Lets every running node observe its replicas, and returns those nodes.
     fn observe(&mut self) -> Vec<NodeId> {
         let running: Vec<NodeId> = self.nodes.keys().copied().filter(|&it| self.runs(it)).collect();
         for &id in &running {
@@ -455,7 +462,7 @@ impl World {
         self.groups.values().filter(move |it| it.leader == Some(node))
     }
 
-    /// The log as a node knows it that takes itself for the leader.
+    /// Returns the group's log as this node knows it, if the node believes that it is the leader.
     fn led_log(&self, id: GroupId, node: NodeId) -> Option<Log> {
         let group = self.groups.get(&id).filter(|_| self.slot(id, node).is_some())?;
         let deposed = group.deposed.filter(|it| it.0 == node).map(|it| it.1);
@@ -527,7 +534,8 @@ impl World {
         let running = self.running(id);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let is_removal = change == Change::Remove(slot_of(change));
-        // Raft's `ChangeRefusal::TooFewCopies`. Clients keep writing, so only running replicas are up to date.
+        // This models Raft's `ChangeRefusal::TooFewCopies`. Clients keep writing, so only running
+        // replicas are up to date.
         let lacks_copies = change.applied_to(group.log.members).is_some_and(|left| {
             !Quorum::Commit.is_met(running, left.voters)
                 || !Quorum::Commit.is_met(running, left.storage_voters())
@@ -555,7 +563,8 @@ impl World {
         self.groups.insert(child, Group { origin: Some((id, birth)), ..group });
     }
 
-    /// No revision fences two plans, and no node holds a peer list that the stored state has gone back from.
+    /// Checks `CONTROL-1`: no two plans share a revision, and no node holds a peer list that is
+    /// newer than the stored one or conflicts with it.
     pub(super) fn plans_follow_each_other(&self) -> bool {
         !self.seen.revision_reused
             && self.nodes.values().flat_map(|it| it.registry.records()).all(|(id, held)| {
@@ -599,23 +608,25 @@ impl World {
         self.stored.groups.values().any(|it| it.phase == Phase::Deleted)
     }
 
-    /// Whether no fault lasts, and further rounds change nothing.
+    /// Returns whether no fault is still in effect, and further rounds would change nothing.
     pub(super) fn is_at_rest(&self) -> bool {
         self.is_idle && self.paused.is_none() && !self.is_stalled
     }
 
-    /// The number of replicas that every group should have: as many as are set, or three, as far as there are nodes.
+    /// Returns the number of replicas that every group should have: the number that the operator
+    /// has set, or three by default, but at most the number of nodes.
     fn wanted_copies(&self) -> usize {
         let nodes = self.stored.nodes.values().filter(|it| it.state != NodeState::Removed);
         nodes.count().min(self.copies.unwrap_or(3).into())
     }
 
-    /// `CONTROL-12`: every group has the wanted number of voters, and all of them are working storage replicas.
+    /// Checks `CONTROL-12`: every group has the desired number of voters, and all of them are
+    /// working storage replicas.
     pub(super) fn has_its_copies(&self) -> bool {
         self.groups.keys().all(|&id| self.is_whole(id))
     }
 
-    /// `CONTROL-13`: every group has a majority of running voters.
+    /// Checks `CONTROL-13`: a majority of every group's voters is running.
     pub(super) fn majorities_run(&self) -> bool {
         self.groups
             .iter()
@@ -629,8 +640,12 @@ impl World {
             .all(|it| it.iter().count() == self.wanted_copies())
     }
 
-    /// Every group has its working storage replicas on active nodes and no other, the map is the truth,
-    /// the fork has happened, and the partitions of a dropped table are gone.
+    /// Returns whether the cluster has reached its desired state:
+    ///
+    /// - Every group has its working storage replicas on active nodes, and has no other replicas.
+    /// - The partition map matches what the groups own.
+    /// - The requested fork has happened.
+    /// - The partitions of a dropped table are gone.
     pub(super) fn is_as_desired(&self) -> bool {
         let is_in_order = |(&id, group): (&GroupId, &Group)| {
             let running = self.running(id);

@@ -7,8 +7,8 @@ use ringleader_core::dynamo::Conflicts::{self, LastWriteWins, Siblings, Strong};
 use ringleader_core::dynamo::Guarantee;
 use ringleader_core::dynamo::Timer::{Collect, Discard, Handoff, Repair, Retry, Transfer};
 
-/// Every setting that the API accepts with up to `n_max` replicas. A strong table accepts a smaller R
-/// for a read, so its settings with R + W <= N are included.
+/// Returns every setting that the API accepts with up to `n_max` replicas. This includes settings
+/// of strong tables with R + W <= N, because a read from such a table may ask for a smaller R.
 pub(super) fn settings(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
     let quorums =
         (1..=n_max).flat_map(|n| (1..=n).flat_map(move |r| (1..=n).map(move |w| (n, r, w))));
@@ -18,14 +18,15 @@ pub(super) fn settings(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
         .collect()
 }
 
-/// One client writes and then reads, through a node that owns nothing.
+/// Returns a scenario in which one client writes and then reads, through nodes that do not own the
+/// key.
 pub(super) fn write_then_read(settings: Vec<Setting>) -> Scenario {
     let calls = vec![call(0, Put, 3), call(0, Get, 4)];
     let timers = if settings.iter().any(|it| it.1.sloppy) { vec![(4, Retry)] } else { Vec::new() };
     Scenario { nodes: 6, settings, calls, timers, ..Scenario::default() }
 }
 
-/// The settings that claim more than eventual consistency.
+/// Returns the settings that claim more than eventual consistency.
 fn claiming(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
     let mut settings = settings(conflicts, n_max);
     settings.retain(|(table, quorums)| table.guarantee(*quorums) != Guarantee::Eventual);
@@ -290,7 +291,8 @@ fn transfers() -> Vec<Entry> {
         recovery: Some(Recovery::Handoff),
         ..join(2, setting((1, 1, 1), Siblings, false), &moved[..1], &[(1, Transfer), (0, Handoff)])
     };
-    // If the write or the old owners' pulls also race, the model has too many states to be exhausted.
+    // The write and the old owners' pulls are part of the setup. If they raced with the other
+    // steps, the model would be too large to explore exhaustively.
     let calls = [call(0, Put, 1).before(&[0, 1]), call(0, Get, 2)];
     let wide = Scenario {
         prepared: &[0, 1],
@@ -311,7 +313,8 @@ fn transfers() -> Vec<Entry> {
 }
 
 fn suspicions() -> Vec<Entry> {
-    // No timer fires, so a request that waits for a node that is down waits for ever.
+    // No timer fires in this scenario, so a request that waited for a node that is down would wait
+    // forever.
     let down = Scenario {
         down: &[0, 2],
         recovery: Some(Recovery::Handoff),
@@ -393,7 +396,7 @@ fn healing() -> Vec<Entry> {
     ]
 }
 
-/// The models that run whole peers.
+/// Returns the models that run whole peers.
 #[must_use]
 pub fn catalog() -> Vec<Entry> {
     [

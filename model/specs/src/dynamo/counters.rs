@@ -1,15 +1,16 @@
-//! The textbook rule for version vectors, which the server does not use: the coordinator increments
-//! its own counter, and a version replaces those whose vectors it dominates. With one coordinator a
-//! vector is one number, so the second of two concurrent writes always dominates the first.
+//! A model of the textbook rule for version vectors, which can lose a write and which the server
+//! does not use. The coordinator increments its own counter, and a version replaces every version
+//! whose vector it dominates. With a single coordinator, a vector is just one number, so the second
+//! of two concurrent writes always dominates the first.
 
 use crate::Spec;
 use stateright::{Model, Property};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
-    /// The coordinator's entry in the vector, and the client whose value it holds.
+    /// The stored version: the coordinator's counter in its vector, and the client that wrote it.
     version: Option<(u8, usize)>,
-    /// What each client has read, once it has.
+    /// The values that each client has read, or `None` before its read.
     read: [Option<Vec<usize>>; 2],
     written: [bool; 2],
 }

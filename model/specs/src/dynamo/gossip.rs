@@ -1,6 +1,6 @@
-//! Gossip among three nodes, one of which may stop and restart.
+//! A model of gossip among three nodes, one of which may stop and restart.
 //!
-//! * `GOSSIP-1` the heartbeats that a running node knows never fall.
+//! * `GOSSIP-1` the heartbeat counters that a running node knows never decrease.
 //! * `GOSSIP-2` a node never suspects itself.
 //! * `GOSSIP-3` once gossip is fair and reliable, exactly the stopped nodes are suspected.
 
@@ -13,7 +13,7 @@ const NODES: usize = 3;
 const TIMEOUT_ROUNDS: u8 = 2;
 const ROUNDS: u8 = 3;
 
-/// The sender, the receiver, the heartbeats, and whether it is a reply.
+/// A gossip message: its sender, its receiver, the heartbeats, and whether it is a reply.
 type Packet = (usize, usize, Vec<u64>, bool);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -21,7 +21,8 @@ struct State {
     views: Vec<Gossip>,
     network: BTreeSet<Packet>,
     rounds: u8,
-    /// Node 0 runs while this is 0 or 2.
+    /// The number of times that node 0 has stopped or restarted. The node is running while this is
+    /// 0 or 2.
     faults: u8,
     has_fallen: bool,
 }

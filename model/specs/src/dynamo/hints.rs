@@ -1,7 +1,8 @@
-//! Whether hints reach their owners, with timers that fire for ever and a network that may lose any message.
+//! A liveness model which checks that hints reach their owners. Timers fire forever, and the
+//! network may lose any message.
 //!
-//! Node 2 holds a hint for each of the owners 0 and 1. One owner may stop for good. A message arrives before its
-//! delivery times out, or never.
+//! Node 2 holds one hint for each of the owners 0 and 1. One owner may stop permanently. A message
+//! either arrives before its delivery times out, or never arrives.
 
 use super::scenario::{Scenario, setting};
 use crate::Spec;
@@ -24,7 +25,8 @@ fn key() -> Key {
 #[derive(Clone, Debug, Hash)]
 struct State {
     nodes: Vec<(Peer, MemoryStorage)>,
-    /// The holder makes one delivery at a time: its sender, its receiver and the message.
+    /// The message in transit, with its sender and receiver. There is at most one, because the
+    /// holder delivers one hint at a time.
     in_transit: Option<(u8, u8, Envelope)>,
     stopped: Option<u8>,
     has_restarted: bool,
@@ -79,7 +81,7 @@ impl Model for Hints {
         };
         let nodes = (0..3).map(node).collect();
         let mut state = State { nodes, in_transit: None, stopped: None, has_restarted: false };
-        // A copy of node 0 makes the write that the holder gets.
+        // Make the write on a throwaway copy of the state, so that only the holder receives it.
         let (mut writer, put) = (state.clone(), Action::Put(Blob::new("v")));
         let mut sent = writer.step(0, &Input::Request(0, Request::new(key(), put, quorums, None)));
         while let Some(at) = sent.iter().position(|it| it.1 == 0) {
@@ -126,7 +128,8 @@ impl Model for Hints {
         }
         state.in_transit = sent.pop().or(state.in_transit);
         let holder = &mut state.nodes[usize::from(HOLDER)].0;
-        // An acknowledgement starts the next delivery at once, so ids count up to the number of owners.
+        // An acknowledgment starts the next delivery at once, so message ids can go up to the
+        // number of owners.
         if !(1..=OWNERS.len() as u64).any(|id| holder.awaits(id)) {
             holder.reset_ids();
             state.in_transit = None;

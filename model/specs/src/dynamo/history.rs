@@ -1,5 +1,6 @@
-//! What the clients did and saw, and the guarantees as predicates on it. It uses no clock of the
-//! protocol. A set of calls is a bit mask, and a put writes the number of its call.
+//! The client history of a Dynamo scenario, and the guarantees as predicates on that history. The
+//! history does not depend on any of the protocol's own clocks. A set of calls is represented as a
+//! bit mask, and each put writes the number of its call as its value.
 
 use super::scenario::{Call, Kind};
 
@@ -7,9 +8,9 @@ use super::scenario::{Call, Kind};
 struct Entry {
     /// The calls that had succeeded when this one began.
     after: u8,
-    /// The writes that its client knew of when it began.
+    /// The writes that the call's client knew of when the call began.
     knew: u8,
-    /// For a write, those that it replaces. For a read, those that it returned.
+    /// For a write, the writes that it replaces. For a read, the writes whose values it returned.
     values: u8,
 }
 
@@ -19,7 +20,7 @@ pub(super) struct History {
     pub(super) begun: u8,
     pub(super) ended: u8,
     pub(super) succeeded: u8,
-    /// For each client, the writes that its last context stands for.
+    /// For each client, the writes that its latest context covers.
     known: [u8; 3],
 }
 
@@ -42,7 +43,8 @@ impl History {
         self.begun |= 1 << number;
     }
 
-    /// Ends a call, with the values that it returned if it succeeded.
+    /// Records the end of a call. `found` holds the values that it returned, or is `None` if the
+    /// call failed.
     pub(super) fn end(&mut self, number: usize, call: Call, found: Option<u8>) {
         self.ended |= 1 << number;
         let Some(found) = found else { return };
@@ -55,35 +57,36 @@ impl History {
             members(learned).fold(kept | learned, |set, it| set | self.entries[it].values);
     }
 
-    /// The writes that one of `by` replaced.
+    /// Returns the writes that were replaced by any of the calls in `by`.
     fn replaced(&self, calls: &[Call], by: u8) -> u8 {
         members(by & !of_kind(calls, Kind::Get)).fold(0, |set, it| set | self.entries[it].values)
     }
 
-    /// Whether `found` holds every put of `writes` that nothing may have replaced.
+    /// Returns whether `found` contains every put in `writes`, except those that a later write may
+    /// have replaced.
     pub(super) fn keeps(&self, calls: &[Call], writes: u8, found: u8) -> bool {
         writes & of_kind(calls, Kind::Put) & !self.replaced(calls, self.begun) & !found == 0
     }
 
-    /// Whether `found` holds nothing that one of `writes` replaced.
+    /// Returns whether `found` contains no value that one of `writes` replaced.
     pub(super) fn drops(&self, calls: &[Call], writes: u8, found: u8) -> bool {
         self.replaced(calls, writes) & found == 0
     }
 
-    /// Whether a read reflects the writes that succeeded before it.
+    /// Returns whether a read reflects the writes that succeeded before it began.
     pub(super) fn is_causal(&self, calls: &[Call], read: usize) -> bool {
         let Entry { after, values, .. } = self.entries[read];
         self.keeps(calls, after, values) && self.drops(calls, after, values)
     }
 
-    /// Whether a read reflects its client's earlier writes and reads.
+    /// Returns whether a read reflects its client's earlier writes and reads.
     pub(super) fn keeps_session(&self, calls: &[Call], read: usize) -> bool {
         let Entry { knew, values, .. } = self.entries[read];
         self.keeps(calls, knew, values) && self.drops(calls, knew, values)
     }
 
-    /// Whether some order of the calls respects real time and explains every read. A write that has
-    /// not succeeded may be left out.
+    /// Returns whether some order of the calls respects real time and explains every read. A write
+    /// that has not succeeded may be left out.
     pub(super) fn is_linearizable(&self, calls: &[Call]) -> bool {
         self.extends(calls, 0, 0)
     }

@@ -1,8 +1,11 @@
-//! Anti-entropy over several keys: node 0 descends the Merkle tree of node 1 and pulls what it lacks.
+//! A model of anti-entropy over several keys: node 0 descends the Merkle tree of node 1, and pulls
+//! the keys that it lacks.
 //!
-//! The ring has three nodes and two replicas, so the two share only some slots. The keys lie in one leaf, in
-//! neighboring leaves, at both ends of the ring and on both sides of the end of a shared range. Each may begin on
-//! either node, on both or on neither. A lost message ends the session, and another begins.
+//! The ring has three nodes and each key has two replicas, so nodes 0 and 1 share only some slots.
+//! The keys are placed to cover the edge cases: in the same leaf, in neighboring leaves, at both
+//! ends of the ring, and on both sides of the end of a shared range. Each key may initially be on
+//! either node, on both or on neither. A lost message ends the session, and a new session then
+//! begins.
 
 use super::scenario::{Scenario, setting};
 use crate::Spec;
@@ -15,16 +18,18 @@ use ringleader_core::host::NodeId;
 use stateright::{Model, Property};
 use std::sync::Arc;
 
-/// The tokens of the nodes. Nodes 0 and 1 share the slots up to the first and after the last.
+/// The tokens of the nodes. Nodes 0 and 1 share the slots up to the first token and those after the
+/// last token.
 const TOKENS: [u16; 3] = [0x1230, 0x8000, 0xc000];
 const SLOTS: [u16; 4] = [0x122f, 0x1230, 0x1230, 0xffff];
-/// Nodes 1 and 2 own it. Its leaf has the same parent as a shared one.
+/// A slot that nodes 1 and 2 own, but not node 0. Its leaf has the same parent as a leaf that nodes
+/// 0 and 1 share.
 const FOREIGN_SLOT: u16 = 0x1231;
 
 #[derive(Clone, Debug, Hash)]
 struct State {
     nodes: [Shared<(Peer, MemoryStorage)>; 2],
-    /// The receiver of the session's one message, and the message.
+    /// The session's only message in transit, with its receiver.
     in_transit: Option<(usize, Envelope)>,
     has_lost: bool,
     has_begun: bool,
@@ -49,7 +54,8 @@ impl State {
         outputs.into_iter().filter_map(sent).collect()
     }
 
-    /// Writes a key through the first of these nodes, and loses what is sent to any other.
+    /// Writes a key through the first node in `reaching`. Messages to nodes outside `reaching` are
+    /// lost.
     fn put(&mut self, key: Key, reaching: &[usize]) {
         let Some(&via) = reaching.first() else { return };
         let quorums = self.nodes[via].0.layout().tables[0].quorums();
@@ -65,7 +71,8 @@ impl State {
         self.has_begun && self.in_transit.is_none()
     }
 
-    /// Whether node 0 holds all that node 1 holds of their shared slots, and nothing of the others.
+    /// Returns whether node 0 holds everything that node 1 holds in their shared slots, and nothing
+    /// from other slots.
     fn has_converged(&self) -> bool {
         let [own, other] = self.nodes.each_ref().map(|node| &node.1.records);
         other.iter().filter(|(place, _)| place.0 == Area::Replicas).all(|(place, record)| {
@@ -106,7 +113,7 @@ impl Model for Descent {
             };
             states = states.into_iter().flat_map(placed).collect();
         }
-        // More inner nodes, more leaves and more keys than one message holds.
+        // Add a start state with more inner nodes, leaves and keys than fit in one message.
         for name in 0..330_u16 {
             empty.put(Key::new(1, name / 5 * 17, name.to_be_bytes()), &[1]);
         }
@@ -137,7 +144,8 @@ impl Model for Descent {
             }
             (Step::Lose, _) => {
                 (state.has_lost, state.has_begun) = (true, false);
-                // A restart forgets the session as its timeout would, and the ids of its messages too.
+                // Restart the node instead of waiting for the session's timeout. That has the same
+                // effect, and also resets the message ids.
                 let (peer, storage) = &mut *state.nodes[0];
                 *peer = Peer::recover(peer.config().clone(), storage.durable.clone(), 0);
                 return Some(state);

@@ -35,8 +35,9 @@ mod tests {
         specs().iter().filter(|spec| spec.tier == Tier::Quick).for_each(Spec::assert);
     }
 
-    /// The `dynamo-guarantee` models show that each named guarantee holds. This shows that no setting
-    /// that is named `eventual` deserves the table's stronger name.
+    /// The `dynamo-guarantee` models show that each setting provides the guarantee that the API
+    /// reports for it. This test shows the converse: no setting that is reported as `eventual`
+    /// provides the table's stronger guarantee.
     #[test]
     fn every_eventual_setting_has_a_counterexample() {
         for (conflicts, promise) in

@@ -1,4 +1,5 @@
-//! What the check of the refinement sees of a scenario, and the random scenarios of its walks.
+//! The events of a scenario that the refinement check observes, and the random scenarios for its
+//! walks.
 
 use super::scenario::{Call, Kind, Scenario, call, setting};
 use ringleader_core::dynamo::{
@@ -6,7 +7,7 @@ use ringleader_core::dynamo::{
 };
 use ringleader_engine::search::random::Random;
 
-/// The most calls and timers that a world can count.
+/// The maximum number of calls that a world can track. `TIMERS_MAX` is the same limit for timers.
 const CALLS_MAX: usize = 8;
 const TIMERS_MAX: usize = 16;
 
@@ -23,15 +24,17 @@ pub enum Event {
         issued: Option<Dot>,
         outputs: Vec<Output>,
     },
-    /// What a crash of this node would now leave of its replica.
+    /// The node's durable replica has changed to this record, which is what a crash would now
+    /// leave.
     Disk(u8, Record),
-    /// A message leaves, perhaps after it has waited for the disk.
+    /// A message is sent, possibly after waiting for the disk.
     Send { from: u8, to: u8, message: Message },
 }
 
 impl Scenario {
-    /// Returns this scenario with worlds that list their events, if the proofs cover it: strict quorums of fixed owners
-    /// in a table that is strong or keeps siblings, without the collection of tombstones.
+    /// Returns this scenario with event recording turned on, or `None` if the proofs do not cover
+    /// it. They cover strict quorums with fixed owners, in a table that is strong or keeps
+    /// siblings, without tombstone collection.
     #[must_use]
     pub fn observed(self) -> Option<Self> {
         let is_covered = self.settings.iter().all(|(table, quorums)| {
@@ -41,7 +44,8 @@ impl Scenario {
             .then_some(Self { is_observed: true, ..self })
     }
 
-    /// An observed scenario with up to so many owners and R + W > N. It is far too large to search.
+    /// Returns a random observed scenario with at most `owners_max` owners and R + W > N. The
+    /// scenario is far too large to search exhaustively.
     #[must_use]
     pub fn random(random: &mut Random, owners_max: u8) -> Self {
         let mut below = |bound: u8| u8::try_from(random.below(bound.into())).unwrap_or_default();
@@ -49,7 +53,7 @@ impl Scenario {
         let r = 1 + below(n);
         let w = n.min(n + 1 - r + below(4) / 3);
         let conflicts = if below(3) == 0 { Conflicts::Strong } else { Conflicts::Siblings };
-        // Requests interfere most where they share a coordinator.
+        // Often use few coordinators, because requests interfere most when they share one.
         let (nodes, coordinators) = (n + 1, [1, 2, n + 1][usize::from(below(3))]);
         let calls = (0..CALLS_MAX).map(|_| {
             let kind =
@@ -72,13 +76,14 @@ impl Scenario {
         }
     }
 
-    /// The table and the quorums of each initial state.
+    /// Returns the table and the quorums of each initial state.
     #[must_use]
     pub fn settings(&self) -> &[(Table, Quorums)] {
         &self.settings
     }
 
-    /// The client of each call, and whether the call is a put. A put writes `v` and the number of its call.
+    /// Returns the client of each call, and whether the call is a put. A put writes `v` followed by
+    /// the number of its call.
     pub fn calls(&self) -> impl Iterator<Item = (usize, bool)> {
         self.calls.iter().map(|it| (it.client, it.kind == Kind::Put))
     }

@@ -19,9 +19,10 @@ pub(super) struct Call {
     pub(super) client: usize,
     pub(super) kind: Kind,
     pub(super) via: u8,
-    /// It passes the client's last context.
+    /// Whether the request carries the client's latest context.
     pub(super) with_context: bool,
-    /// It belongs to the setup: it runs before the search, and reaches only these nodes.
+    /// If set, the call is part of the setup: it runs before the search, and reaches only these
+    /// nodes.
     pub(super) reaching: Option<&'static [u8]>,
 }
 
@@ -39,7 +40,7 @@ impl Call {
     }
 }
 
-/// What alone must make the owners converge once the clients are done.
+/// The mechanism that, on its own, must make the owners converge once the clients are done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Recovery {
     Handoff,
@@ -47,14 +48,14 @@ pub(super) enum Recovery {
     ReadRepair,
 }
 
-/// A change of the ring, which the nodes learn in any order.
+/// A change of the ring. The nodes may learn of it in any order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     /// The last node joins as first owner of the key.
     Join,
     /// The last node is declared lost.
     Remove,
-    /// The last node is declared lost, and then wanted in the ring again.
+    /// The last node is declared lost, and is later added to the ring again.
     Return,
     /// Node 0 is declared dead, whether it runs or not.
     Heal,
@@ -71,42 +72,50 @@ pub(super) fn setting(nrw: (u8, u8, u8), conflicts: Conflicts, sloppy: bool) -> 
     (table, quorums)
 }
 
-/// The owners of the key are the nodes 0 to N-1, and the others are fallback nodes in order.
+/// The bounds of one Dynamo model. Nodes 0 to N-1 own the key, and the remaining nodes are its
+/// fallback nodes, in order.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub struct Scenario {
     pub(super) nodes: u8,
-    /// Each is one initial state.
+    /// The settings to check. Each gives one initial state.
     pub(super) settings: Vec<Setting>,
-    /// A client makes its calls in this order. At most eight.
+    /// The calls, at most eight. Each client makes its calls in this order.
     pub(super) calls: Vec<Call>,
-    /// Each may fire once, at its node. Those of one node fire in this order.
+    /// The timers, each of which may fire once at its node. The timers of one node fire in this
+    /// order.
     pub(super) timers: Vec<(u8, Timer)>,
-    /// With crashes, a write becomes durable in a step of its own.
+    /// The maximum number of crashes. If crashes are allowed, a write becomes durable in a separate
+    /// step.
     pub(super) crashes: u8,
     pub(super) duplicates: u8,
-    /// How many reads of a storage may be pending. The message that was being handled is delivered again.
+    /// The maximum number of storage reads that may return `Pending`. The message whose handling
+    /// made such a read is delivered again.
     pub(super) pending_reads: u8,
-    /// Nodes that get no message until the faults end. The others suspect them from the start.
+    /// The nodes that receive no messages until the faults end. The other nodes suspect them from
+    /// the start.
     pub(super) down: &'static [u8],
-    /// The first node may come to suspect the second at any moment, although that is alive.
+    /// A false suspicion: the first node may begin to suspect the second at any moment, although
+    /// the second is alive.
     pub(super) suspicion: Option<(u8, u8)>,
-    /// How often the grace period of tombstones may pass, ending every message in transit.
+    /// The maximum number of times that the grace period for tombstones passes. Each time, all
+    /// messages in transit are lost.
     pub(super) waits: u8,
     pub(super) change: Option<Change>,
-    /// These nodes learn of the change in the setup, and pull from each other what they need for it.
+    /// The nodes that learn of the ring change during the setup, and pull the data that they need
+    /// for it from each other.
     pub(super) prepared: &'static [u8],
     pub(super) recovery: Option<Recovery>,
-    /// Check this guarantee instead of the one that the setting claims.
+    /// The guarantee to check instead of the one that the setting claims.
     pub(super) promise: Option<Guarantee>,
-    /// Check the session guarantees even for reads without a token.
+    /// Whether to check the session guarantees even for reads without a token.
     pub(super) promises_sessions: bool,
-    /// Check that no write is lost even in a table without siblings.
+    /// Whether to check that no write is lost even in a table without siblings.
     pub(super) promises_no_loss: bool,
-    /// Check that every request can still succeed, from every state.
+    /// Whether to check that every request can still succeed, from every state.
     pub(super) promises_success: bool,
     pub(super) hint_bytes_max: Option<u64>,
-    /// The world lists what happens in it, for the check of the refinement.
+    /// Whether the world records its events for the refinement check.
     pub(super) is_observed: bool,
 }
 
@@ -158,11 +167,12 @@ impl Scenario {
         ring
     }
 
-    /// This scenario with the bounds that the user has chosen.
+    /// Returns this scenario with the bounds that the user has chosen.
     fn chosen(mut self, parameters: &mut Parameters) -> Self {
         self.crashes = parameters.get("crashes", self.crashes, 0..=u8::MAX);
         self.duplicates = parameters.get("duplicates", self.duplicates, 0..=u8::MAX);
-        // A call of the setup is answered by the nodes that it names, so its quorums are fixed.
+        // The quorums cannot be changed if the setup has a call, because such a call is answered by
+        // a fixed set of nodes.
         if let [(table, quorums)] = &mut self.settings[..]
             && self.calls.iter().all(|it| it.reaching.is_none())
         {

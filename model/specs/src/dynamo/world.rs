@@ -1,7 +1,8 @@
-//! Peers, their disks and a network that delays, loses, reorders and duplicates messages.
+//! The world of a Dynamo scenario: peers, their disks, and a network that delays, loses, reorders
+//! and duplicates messages.
 //!
-//! A lost message is one that is never delivered. As in the server, a node's messages to itself do
-//! not cross the network. Each node's clock is behind that of the node before it.
+//! A lost message is modeled as one that is never delivered. As in the server, a node's messages to
+//! itself bypass the network. Each node's clock is behind the clock of the previous node.
 
 mod faults;
 pub(super) mod triggers;
@@ -23,10 +24,12 @@ use std::sync::Arc;
 
 const GRACE: u64 = 1_000;
 
-/// The reads of one step that may be pending. No step of a scenario makes more.
+/// The number of reads in one step that can be chosen to return `Pending`. No step of a scenario
+/// makes more reads than this.
 const READS_MAX: u8 = 4;
 
-/// The table's id is the epoch in which it is created.
+/// Returns the key that all calls access. Its table has the id 1, which is the epoch in which the
+/// table is created.
 fn key() -> Key {
     Key::new(1, 0, "k")
 }
@@ -42,7 +45,7 @@ pub struct Packet {
 struct Node {
     peer: Peer,
     storage: MemoryStorage,
-    /// What a crash would leave, if that is not `storage`.
+    /// The storage that a crash would leave, or `None` if that equals `storage`.
     synced: Option<MemoryStorage>,
     /// Messages that wait for the disk.
     held: Vec<Packet>,
@@ -66,7 +69,7 @@ fn record(storage: &MemoryStorage) -> Record {
 pub struct World {
     setting: usize,
     nodes: Vec<Arc<Node>>,
-    /// Sorted by hash.
+    /// The packets in transit, sorted by hash.
     network: Vec<Arc<Packet>>,
     /// The layout that the control plane holds.
     layout: Arc<Layout>,
@@ -77,12 +80,13 @@ pub struct World {
     duplicates: u8,
     waits: u8,
     pending_reads: u8,
-    /// Within a step: how many reads precede the one that is pending.
+    /// The number of reads in the current step that succeed before one returns `Pending`.
     reads_left: Option<u8>,
     has_suspected: bool,
     violated: BTreeSet<&'static str>,
     is_healed: bool,
-    /// What has happened since the last call of [`World::take_events`], if the scenario is observed.
+    /// The events since the last call of [`World::take_events`]. They are recorded only if the
+    /// scenario is observed.
     events: Vec<Event>,
 }
 
@@ -104,7 +108,7 @@ pub enum Step {
     Crash(u8),
     Announce(u8),
     Suspect(u8),
-    /// A step in which the read with this number is pending.
+    /// The inner step, in which the storage read with this number returns `Pending`.
     Pending(u8, Box<Self>),
     Advance,
     Wait,
@@ -128,7 +132,7 @@ impl Step {
     }
 }
 
-/// The calls whose values an object holds.
+/// Returns the set of calls whose values an object holds.
 fn values(object: &Object) -> u8 {
     object.values().map(|value| 1 << (value[1] - b'0')).fold(0, |set, it| set | it)
 }
@@ -301,7 +305,7 @@ impl World {
         self.contexts[call.client] = is_used.then_some(answer.context);
     }
 
-    /// Runs until nothing is in transit, and loses the messages for nodes outside `reaching`.
+    /// Runs until no message is in transit. Messages to nodes outside `reaching` are lost.
     fn settle(&mut self, scenario: &Scenario, reaching: &[u8]) {
         loop {
             (0..scenario.nodes).for_each(|node| self.sync(scenario, node));
@@ -330,7 +334,8 @@ impl World {
         }
     }
 
-    /// Loses what is in transit, and then runs one mechanism on a reliable network.
+    /// Drops the messages in transit, runs one recovery mechanism on a reliable network, and checks
+    /// that the nodes have converged.
     fn heal(&mut self, scenario: &Scenario, recovery: Recovery) {
         let all: Vec<u8> = (0..scenario.nodes).collect();
         let (table, mut quorums) = scenario.settings[self.setting].clone();
@@ -369,7 +374,7 @@ impl World {
         }
     }
 
-    /// The next layout, if the nodes' durable progress allows one.
+    /// Returns the next layout, if the nodes' durable progress allows one.
     fn advanced(&self, change: Option<Change>) -> Option<Layout> {
         let synced = self.nodes.iter().filter(|node| node.synced.is_none());
         let reports = || synced.map(|it| (it.peer.config().node, it.peer.progress())).collect();
@@ -478,7 +483,7 @@ impl Scenario {
             world.fire_everywhere(self, Timer::Transfer, self.prepared);
         }
         if matches!(self.change, Some(Change::Remove | Change::Return)) {
-            // The transfer is checked by the models with a join, so here it is part of the setup.
+            // The models with a join already check the transfer, so here it is part of the setup.
             let rest: Vec<u8> = (0..self.nodes - 1).collect();
             for _ in 0..2 {
                 for node in &rest {
@@ -645,7 +650,7 @@ impl Model for Scenario {
                 format!("client {}: {:?}{value}{context}", call.client, call.kind)
             }
             Step::Deliver { packet, again } => {
-                // The hash tells apart messages that read alike.
+                // The hash distinguishes messages that have the same description.
                 let tag = FxBuildHasher.hash_one(packet) % 10_000;
                 let again = if *again { ", duplicated" } else { "" };
                 format!(

@@ -1,4 +1,4 @@
-//! The scenarios, with their numbers of states.
+//! The catalog of scenarios for global tables.
 
 use super::events::Event::{
     self, Collect, Cut, Delete, Expire, Increment, Invite, Lock, Put, PutAll, Remove, Restore,

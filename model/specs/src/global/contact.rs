@@ -17,7 +17,8 @@ const OTHER: MemberId = MemberId(3);
 
 const TURN: Duration = Duration::from_secs(4);
 
-/// Faults and the client's request happen only in the first turns. The clock stops some turns later.
+/// The number of initial turns in which faults and the client's request may happen. The clock stops
+/// some turns later, at `TURNS_MAX`.
 const EVENTFUL_TURNS: u32 = 5;
 const TURNS_MAX: u32 = 11;
 
@@ -60,33 +61,36 @@ enum Condition {
     #[default]
     Well,
     Silent,
-    /// It answers, but reaches no other region.
+    /// The peer answers, but reaches no other region.
     Isolated,
-    /// It has gone back to a state with its replica, and has yet to compare its tables.
+    /// The peer has been rolled back to a state that includes its replica, and has yet to compare
+    /// its tables.
     Comparing,
-    /// Some of its addresses lead to a cluster without the replica.
+    /// Some of the peer's addresses lead to a cluster without the replica.
     Mixed,
-    /// It has deleted its replica. This condition and the next two are final.
+    /// The peer has deleted its replica. This condition is permanent, as are `GoneBack` and
+    /// `Replaced`.
     Deleted,
-    /// It has gone back to a state without its replica.
+    /// The peer has been rolled back to a state without its replica.
     GoneBack,
-    /// Another cluster has its addresses.
+    /// Another cluster has taken over the peer's addresses.
     Replaced,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "each records an independent event")]
 struct World {
-    /// The turn and its open call, until the duty has ended.
+    /// The current turn and its pending call. `None` once the duty has ended.
     turn: Option<(Turn, Option<Call>)>,
     contact: Contact,
     turns: u32,
     faults: u8,
     peer: Condition,
-    /// How often the peer has gone back.
+    /// The number of times that the peer has been rolled back.
     era: u64,
     dismissed_at: Option<Duration>,
-    /// Only the properties read the remaining fields.
+    /// The time of the peer's last answer. This field and the following ones are read only by the
+    /// properties.
     answered_at: Duration,
     delivered_at: Duration,
     removal: Option<Removal>,
@@ -96,7 +100,8 @@ struct World {
     has_doubted: bool,
     has_propagated: bool,
     has_announced: bool,
-    /// The peer's era when it first sealed the time, and whether it was in order when it last vouched.
+    /// The peer's era when it first sealed the time. `was_sound` says whether, at the last exchange
+    /// of history marks, the peer was still in that era and had no comparison pending.
     sealed_in: Option<u64>,
     was_sound: bool,
     has_raised: bool,
@@ -104,9 +109,9 @@ struct World {
 
 #[derive(Clone, Copy, Debug, Hash)]
 enum Action {
-    /// The open call is answered, or a turn begins.
+    /// The pending call is answered, or a turn begins.
     Proceed,
-    /// The open call fails once.
+    /// The pending call fails once.
     Fail,
     Dismiss,
     Become(Condition),
@@ -123,7 +128,8 @@ impl World {
         self.turns * TURN
     }
 
-    /// The leader's replica was invited by the peer that always works.
+    /// Returns the membership as the leader sees it. The leader's replica was invited by the peer
+    /// that always works.
     fn membership(&self) -> Membership {
         let mut view = View::new(OTHER, String::new());
         for member in [OWN, PEER] {
@@ -142,7 +148,7 @@ impl World {
         !matches!(self.peer, Condition::Deleted | Condition::GoneBack | Condition::Replaced)
     }
 
-    /// Makes a call, and notes what the properties need.
+    /// Performs a call, and records what the properties need to know about it.
     fn perform(&mut self, call: &Call) -> Reply {
         let view = self.membership().view;
         let is_telling =
@@ -204,7 +210,8 @@ impl World {
         Reply::Done
     }
 
-    /// `GLOBAL-15`.
+    /// Checks `GLOBAL-15`: the leader gives up on the peer only after dismissing it, and only if
+    /// the peer has been silent or unable to deliver its writes for long enough.
     fn gives_up_rightly(&self) -> bool {
         let is_long_ago = |time| self.now().saturating_sub(time) > SILENCE_MAX;
         let is_due = |dismissed_at: Duration| {
@@ -214,7 +221,8 @@ impl World {
         self.removal != Some(Removal::GiveUp(PEER)) || self.dismissed_at.is_some_and(is_due)
     }
 
-    /// `GLOBAL-17`. A dismissed peer that works leaves by itself.
+    /// Returns whether the goal of `GLOBAL-17` is reached. A dismissed peer that works needs no
+    /// action, because it leaves by itself.
     fn is_settled(&self) -> bool {
         self.removal.is_some()
             || match (self.peer, self.dismissed_at) {
@@ -265,7 +273,8 @@ impl Model for Duty {
         actions.extend(may_dismiss.then_some(Action::Dismiss));
         if world.faults < FAULTS_MAX {
             actions.extend((*call == Some(Call::Propagate)).then_some(Action::Fail));
-            // The condition only matters to a call that reaches the peer.
+            // Change the peer's condition only before a call to the peer, since no other call
+            // depends on it.
             let is_asked = matches!(
                 call,
                 Some(

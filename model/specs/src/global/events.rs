@@ -1,14 +1,15 @@
-//! What clients, operators and faults do to the regions.
+//! The events that clients, operators and faults cause in the regions.
 
 use super::group::Group;
 use super::leader::Collector;
 use super::world::{IDS, Step, World, member_in};
 use ringleader_core::global::{MemberId, State, View};
 
-/// More turns than any correct scenario needs to come to rest.
+/// A limit on the number of turns, higher than any correct scenario needs to come to rest.
 const TURNS_MAX: usize = 32;
 
-/// The first number is the region. Writes go on with a key and the region's clock.
+/// An event of a script. The first field is always the region. For a write, the next fields are the
+/// key and the time on that region's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Event {
     /// Writes a value that depends on the region and the clock.
@@ -19,30 +20,31 @@ pub(super) enum Event {
     Expire(usize, u8),
     /// A transaction locks a key, for the next write.
     Lock(usize, u8),
-    /// A transaction writes all keys, with this clock.
+    /// A transaction writes all keys, at this time on the region's clock.
     PutAll(usize, u8),
-    /// The home group gives up its backlogs.
+    /// The home group drops its backlogs, and resends its items instead.
     Shed(usize),
-    /// The same by the rule of feature level 7.
+    /// Like `Shed`, but by the rule of feature level 7, which queues the resend until the running
+    /// passes have ended.
     ShedInTurn(usize),
     Split(usize),
-    /// A round begins for this time.
+    /// A round begins, which tries to raise the floor to this time.
     Collect(usize, u64),
-    /// Adds a replica in the second region.
+    /// The first region invites a new replica in the second region.
     Invite(usize, usize),
-    /// Asks the replica in the second region to leave.
+    /// The first region asks the replica in the second region to leave.
     Remove(usize, usize),
-    /// The region stops, perhaps for ever.
+    /// The region stops, possibly forever.
     Cut(usize),
     Restore(usize),
-    /// For a scenario's beginning: the first region exchanges views with the second.
+    /// The first region exchanges views with the second. Used only in a scenario's `beginning`.
     Tell(usize, usize),
-    /// For a scenario's beginning: the servers finish their work.
+    /// The servers finish all their pending work. Used only in a scenario's `beginning`.
     Settle,
 }
 
 impl World {
-    /// `None` if the event is not possible now.
+    /// Applies an event. Returns `None` if the event is not possible in this state.
     pub(super) fn undergo(&mut self, event: Event, keys: u8) -> Option<()> {
         match event {
             Event::Put(region, key, now) => {
@@ -124,7 +126,8 @@ impl World {
             .then(|| view.invite(member_in(other), String::new(), sealed))?;
         self.group_mut((region, 0)).follow(Some(view.into()));
         if is_first {
-            // The order of the writes begins again, from the stamps that are left.
+            // The table is becoming global, so restart the order of its writes from whichever
+            // stamps remain.
             self.regions.iter_mut().for_each(|it| it.written = Default::default());
             for row in self.groups_mut(region).flat_map(|it| &mut it.rows) {
                 row.version = row.stamp.unwrap_or_default();

@@ -1,20 +1,22 @@
-//! One group's share of a global table. It stores what `impl/table/src/global` stores.
+//! One group's part of a global table. It holds the same state that `impl/table/src/global` stores.
 
 use super::{KEYS, Verdict};
 use ringleader_core::global::{MemberId, Outbox, Pass, Receipt, Stamp, View};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What a group has for one key.
+/// A group's state for one key.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Row {
     pub(super) item: Option<u8>,
     pub(super) stamp: Option<Stamp>,
-    /// The stamp, also after its deletion. Only properties read it.
+    /// The row's latest stamp, which is kept even after `stamp` has been deleted. Only the
+    /// properties read it.
     pub(super) version: Stamp,
 }
 
-/// At most one record, and what its sender notes once that is applied.
+/// A batch of at most one record, with the receipt that its sender records once the batch is
+/// applied.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Batch {
     pub(super) record: Option<(u8, Row)>,
@@ -29,14 +31,14 @@ pub(super) enum Source {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Group {
-    /// `None` while the table is not global.
+    /// The group's view of the table's replicas, or `None` while the table is not global.
     pub(super) view: Option<Arc<View>>,
     pub(super) outbox: Outbox,
     pub(super) keys: Range<u8>,
     pub(super) rows: [Row; KEYS],
     /// The key that a transaction has locked.
     pub(super) lock: Option<u8>,
-    /// Positions, keys and rows. Each record counts as one byte.
+    /// The log of local writes, as positions, keys and rows. Each record counts as one byte.
     log: Vec<(u64, u8, Row)>,
 }
 
@@ -99,7 +101,9 @@ impl Group {
                 "GLOBAL-2"
             });
         }
-        // A new region may get an item without its stamp from one region, and the stamp from another.
+        // A write counts as applied twice only if both its stamp and its item are unchanged. A new
+        // region may legitimately get an item without its stamp from one region, and then the stamp
+        // from another.
         if (new.stamp, new.item) == (old.stamp, old.item) { Err("GLOBAL-4") } else { Ok(()) }
     }
 
@@ -118,7 +122,7 @@ impl Group {
         }
     }
 
-    /// Gives the last key to a new group.
+    /// Splits off the last key into a new group, and returns that group.
     pub(super) fn split(&mut self) -> Self {
         let keys = self.keys.end - 1..self.keys.end;
         let at = usize::from(keys.start);

@@ -1,9 +1,13 @@
 //! Drives the [turns](Turn) of the home groups' leaders, as `impl/server/src/global/coordinator.rs` does.
 //!
-//! A turn of an exchange or of a reconciliation is one step, and a round takes one step for each group that it visits.
-//! The leaders remember nothing between their turns, and the [`contact`](super::contact) models check what they do with
-//! their memory, their clocks and their marks. These models also allow two things that the server does not: any region
-//! gives up a silent replica that is leaving, and an invitation does not wait until the other regions have heard of it.
+//! A turn of an exchange or of a reconciliation is a single step, and a round takes one step for
+//! each group that it visits. In these models, leaders remember nothing between turns. The
+//! [`contact`](super::contact) models check how leaders use their memory, their clocks and their
+//! history marks.
+//!
+//! These models also allow two things that the server does not: any region may give up on a silent
+//! replica that is leaving, and an invitation does not wait until the other regions have heard of
+//! it.
 
 use super::group::Group;
 use super::world::{Place, World, region_of};
@@ -13,7 +17,7 @@ use ringleader_core::global::coordinator::{
 use ringleader_core::global::{MemberId, Membership, Progress, Removal, State, View};
 use std::sync::Arc;
 
-/// A round in the memory of a home group's leader.
+/// A round in progress, as held in the memory of a home group's leader.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Collector {
     turn: Turn,
@@ -28,13 +32,14 @@ impl Collector {
         Self { turn: Turn::collection(time), call: Call::Pause, left: Vec::new(), progress: None }
     }
 
-    /// The number of groups that the round may visit next.
+    /// Returns the number of groups that the round may visit next.
     pub(super) fn choices(&self) -> usize {
         self.left.len().max(1)
     }
 }
 
-/// Returns the next call of a turn. Every region that is cut off has been silent for too long.
+/// Returns the next call of a turn. The time is set so that every region that is cut off counts as
+/// having been silent for too long.
 fn resume(turn: &mut Turn, reply: Reply) -> Option<Call> {
     match turn.resume(reply, &mut Contact::default(), 2 * SILENCE_MAX) {
         Next::Call(call) => Some(call),
@@ -75,7 +80,8 @@ impl World {
         }
     }
 
-    /// Makes a call that changes no other region, and takes no step of its own. `None` if the call fails.
+    /// Performs a call that changes no other region and needs no step of its own. Returns `None` if
+    /// the call fails.
     fn perform(&mut self, region: usize, call: &Call) -> Option<Reply> {
         match *call {
             Call::Reread => return self.view(region).map(|it| Reply::View(View::clone(it))),
@@ -134,13 +140,14 @@ impl World {
         })
     }
 
-    /// `None` while the group does not know its replica yet.
+    /// Returns a group's progress, or `None` if the group does not know its replica yet.
     fn progress(&self, place: Place) -> Option<Progress> {
         let (own, group) = (self.view(place.0)?.own, self.group(place));
         (group.outbox.own == own).then(|| group.outbox.progress(group.lock.is_some()))
     }
 
-    /// Has a region's round visit one of the groups that it may visit next.
+    /// Lets a region's round visit one more group. `choice` selects among the groups that it may
+    /// visit next.
     pub(super) fn visit(&mut self, region: usize, choice: usize) -> Option<()> {
         let mut it = Arc::unwrap_or_clone(self.regions[region].collector.take()?);
         if it.call == Call::Pause {
@@ -159,7 +166,8 @@ impl World {
             if let Call::Seal(_, time) = it.call {
                 self.group_mut(place).outbox.seal(time);
                 let mut all = it.progress.iter().fold(self.progress(place)?, Progress::and);
-                // A round does not read these, so they need not tell states apart.
+                // A round does not read these fields, so clear them to merge states that differ
+                // only there.
                 (all.copied, all.drained) = Default::default();
                 it.progress = Some(all);
             } else if let Call::RaiseFloor(time) = it.call {
@@ -176,7 +184,7 @@ impl World {
         Some(())
     }
 
-    /// Takes a round to its next call that needs a step. `None` if the round has ended.
+    /// Advances a round to its next call that needs a step. Returns `None` if the round has ended.
     fn advance(&mut self, at: usize, it: &mut Collector, mut reply: Option<Reply>) -> Option<()> {
         loop {
             it.call = resume(&mut it.turn, reply.unwrap_or(Reply::Failed))?;

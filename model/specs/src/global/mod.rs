@@ -1,7 +1,9 @@
-//! The models of global tables. Each is a [`Scenario`]: a few scripts of events, which interleave in every way with
-//! each other and with the servers' steps. The properties are listed in [`ringleader_core::global`].
+//! The models of global tables. Each is a [`Scenario`] with a few scripts of events, which
+//! interleave in every possible way with each other and with the servers' steps. The properties are
+//! listed in [`ringleader_core::global`].
 //!
-//! Each group is one atomic state, and a batch has one record.
+//! Each group is modeled as a single state that changes atomically, and each batch holds one
+//! record.
 
 mod catalog;
 mod contact;
@@ -20,29 +22,29 @@ use ringleader_core::global::MemberId;
 use stateright::{Model, Property};
 use world::{Place, Region, Step, World};
 
-/// The most keys that a table has.
+/// The maximum number of keys in a table.
 const KEYS: usize = 2;
 
-/// The error names a violated property.
+/// The result of a check. The error is the name of the violated property.
 type Verdict = Result<(), &'static str>;
 
 type Claim = (&'static str, fn(&Scenario, &World) -> bool);
 
 #[derive(Clone, Copy)]
 struct Scenario {
-    /// The region whose table is the first. Each of its keys has the value 0.
+    /// The region that has the original table. Each key of that table has the value 0.
     founder: usize,
-    /// So many regions have replicas before anything else happens.
+    /// The number of regions that have replicas before any other event.
     replicas: usize,
     keys: u8,
-    /// These events lead to the initial state.
+    /// The events that are played to build the initial state.
     beginning: &'static [Event],
     scripts: &'static [&'static [Event]],
     /// Whether one batch may be [late](world::Late).
     fails_over: bool,
-    /// Whether the passes for a region take one step together.
+    /// Whether all passes to one region run as a single step.
     has_atomic_passes: bool,
-    /// A further property.
+    /// An additional property to check.
     claim: Option<Claim>,
 }
 
@@ -91,7 +93,7 @@ impl Model for Scenario {
         let founding = others.flat_map(|it| [Event::Invite(self.founder, it), Event::Settle]);
         for event in founding.chain(self.beginning.iter().copied()) {
             if world.undergo(event, self.keys).is_none() {
-                // Only a mutant gets here.
+                // The setup can fail only with a mutant.
                 world.note(Err("GLOBAL-6"));
             }
         }

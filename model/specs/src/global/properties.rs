@@ -1,4 +1,5 @@
-//! What must hold. The view of region 0 says which regions count. It leaves only if all do.
+//! The properties of the global-table models. The view of region 0 decides which regions count as
+//! members. In every scenario, region 0 leaves only if all regions do.
 
 use super::Scenario;
 use super::world::{Step, World, member_in, region_of};
@@ -23,7 +24,8 @@ impl World {
         self.running().filter(|it| self.state(*it) == State::Active)
     }
 
-    /// Whether the only work left is for regions that are cut off, or in one that a removed region has invited.
+    /// Returns whether the regions are at rest. Two kinds of remaining work are ignored: sending to
+    /// a region that is cut off, and work in a removed region whose sponsor has been given up.
     pub(super) fn is_at_rest(&self) -> bool {
         let is_orphan = |at: usize| {
             self.state(at) == State::Removed
@@ -38,7 +40,8 @@ impl World {
         })
     }
 
-    /// At rest, and a table without other replicas is an ordinary one without stamps.
+    /// Returns whether the regions are at rest, and every table that has no other replicas left has
+    /// become an ordinary table without stamps.
     pub(super) fn is_finished(&self) -> bool {
         let is_tidy = |at: usize| match self.view(at) {
             Some(view) => view.state(view.own) != State::Removed && view.peers().count() > 0,
@@ -65,7 +68,8 @@ fn keeps_newest(model: &Scenario, world: &World) -> bool {
         && ((0..model.keys).all(is_kept) || !world.regions[0].is_wanted || !world.is_at_rest())
 }
 
-/// Every key has an item from the start, so an active region must have that or a later version.
+/// Checks `GLOBAL-5`. Every key has an item from the start, so an active region must have that item
+/// or a later version.
 fn is_complete(model: &Scenario, world: &World) -> bool {
     let is_written =
         |key: u8| world.regions.iter().any(|it| it.written[usize::from(key)] != Stamp::default());

@@ -1,5 +1,6 @@
-//! The model of a comparison of [`Version`]s. Two regions write one item, send each other their writes, and drop
-//! their stamps. The first region goes back to a snapshot, and knows that before it raises its floor again.
+//! The model of a comparison of [`Version`]s. Two regions write one item, send each other their
+//! writes, and drop their stamps. The first region is rolled back to a snapshot, and learns of the
+//! rollback before it raises its floor again.
 
 use crate::{Spec, Tier};
 use ringleader_core::global::{MemberId, Stamp, Version};
@@ -28,7 +29,7 @@ struct Region {
     version: Version,
     /// The time of the write that the item reflects, or 0 for none.
     write: u64,
-    /// Its latest write, while the other region has not received that.
+    /// The region's latest write, if the other region has not received it yet.
     unsent: Option<(Stamp, bool)>,
 }
 

@@ -7,14 +7,14 @@ use ringleader_core::global::coordinator::Duty;
 use ringleader_core::global::{MemberId, Stamp, State, View};
 use std::sync::Arc;
 
-/// A replica's id is its region's number plus a multiple of this.
+/// The spacing of replica ids. A replica's id is its region's number plus a multiple of this value.
 pub(super) const IDS: u64 = 10;
 
 pub(super) fn region_of(member: MemberId) -> usize {
     (member.0 % IDS) as usize
 }
 
-/// The id of a region's first replica.
+/// Returns the id of a region's first replica.
 pub(super) fn member_in(region: usize) -> MemberId {
     MemberId(IDS + region as u64)
 }
@@ -25,22 +25,25 @@ pub(super) type Place = (usize, usize);
 #[derive(Clone, Debug, Default, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Region {
-    /// The home group comes first. Without a table there are none.
+    /// The region's groups, starting with the home group. Empty if the region has no table.
     pub(super) groups: Vec<Arc<Group>>,
     pub(super) collector: Option<Arc<Collector>>,
     pub(super) is_cut: bool,
     pub(super) has_relayed: bool,
-    /// Whether a survey has found that it may delete its table.
+    /// Whether a survey has found that the region may delete its table.
     pub(super) may_delete: bool,
-    /// Whether it has a replica that nobody has asked to leave. Only properties read this and the next two.
+    /// Whether the region has a replica that has not been asked to leave. Only the properties read
+    /// this field and the next two.
     pub(super) is_wanted: bool,
-    /// Whether it was removed for its silence, which gives up its undelivered writes.
+    /// Whether the region was removed for being silent, in which case its undelivered writes are
+    /// lost.
     pub(super) is_given_up: bool,
-    /// The stamp of its latest write to each key.
+    /// The stamp of the region's latest write to each key.
     pub(super) written: [Stamp; KEYS],
 }
 
-/// A batch whose sender has timed out or lost its leadership. It and its receipt arrive any number of times.
+/// A batch whose sender has timed out or lost its leadership. The batch and its receipt may each
+/// arrive any number of times.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Late {
     from: Place,
@@ -59,7 +62,8 @@ pub(super) struct World {
     pub(super) violated: Option<&'static str>,
 }
 
-/// What a server does by itself. Bare numbers are regions.
+/// A step that a server takes on its own initiative. A plain `usize` field is a region, unless
+/// stated otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
     /// A batch is read, applied and acknowledged.
@@ -106,7 +110,7 @@ impl World {
         from == to || !(self.regions[from].is_cut || self.regions[to].is_cut)
     }
 
-    /// The steps that may be possible.
+    /// Returns the candidate steps. Some of them may turn out not to be possible yet.
     pub(super) fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         for (at, region) in self.regions.iter().enumerate().filter(|it| !it.1.is_cut) {
@@ -129,7 +133,8 @@ impl World {
         steps
     }
 
-    /// The step for a duty, unless the duty would change nothing. Scripts begin the rounds, and a region relays once.
+    /// Returns the step for a duty, or `None` if the duty would change nothing. Rounds are started
+    /// by scripts and not here, and each region relays at most once.
     fn step_of(&self, place @ (at, _): Place, duty: Duty) -> Option<Step> {
         match duty {
             Duty::SendLog(peer) => Some(Step::Send(place, peer, Source::Log)),
@@ -149,7 +154,7 @@ impl World {
         }
     }
 
-    /// `None` if the step has to wait.
+    /// Takes a step. Returns `None` if the step is not possible yet.
     pub(super) fn take(&mut self, step: Step, keys: u8) -> Option<()> {
         match step {
             Step::Send(from, to, source) => {
@@ -224,7 +229,8 @@ impl World {
         Some(())
     }
 
-    /// Epochs are only compared with that of a late receipt. Without one they need not tell states apart.
+    /// Resets the epochs of all links unless a batch is late. Epochs are only ever compared with
+    /// the epoch of a late receipt, so resetting them merges equivalent states.
     pub(super) fn forget_epochs(&mut self) {
         for group in self.regions.iter_mut().flat_map(|it| &mut it.groups) {
             if self.late.is_none() && group.outbox.links.values().any(|it| it.epoch > 0) {

@@ -10,12 +10,12 @@ use ringleader_core::keyspace::Owners;
 use ringleader_core::keyspace::range::Token;
 use std::collections::BTreeSet;
 
-/// What a client asks for.
+/// An operation of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
-    /// Writes the item of a token.
+    /// Writes the item at a token.
     Put(u128, Value),
-    /// Reads that item, strongly.
+    /// Reads the item at a token, with strong consistency.
     Get(u128),
 }
 
@@ -36,18 +36,20 @@ impl Operation {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Client {
     pub(super) owners: Owners,
-    /// What it has yet to do, the current operation first.
+    /// The client's remaining operations, starting with the current one.
     pub(super) script: &'static [Operation],
-    /// The replica whose answer it waits for.
+    /// The node and group from which the client is awaiting an answer.
     pub(super) waits_for: Option<(u8, GroupId)>,
-    /// After one timeout it avoids the isolated node, which keeps the model finite.
+    /// Whether the client has had a timeout. It then avoids the isolated node, which keeps the
+    /// model finite.
     pub(super) has_timed_out: bool,
     /// The values that the key of the current read has had since the read was last sent.
     pub(super) possible: BTreeSet<Option<Value>>,
 }
 
 impl Client {
-    /// The group to which the next request goes, unless the client waits or has finished.
+    /// Returns the group to which the next request goes, or `None` if the client is waiting or has
+    /// finished.
     pub(super) fn target(&self) -> Option<GroupId> {
         let operation = self.script.first().filter(|_| self.waits_for.is_none())?;
         Some(self.owners.at(operation.token()).1)
@@ -59,8 +61,9 @@ impl Client {
         }
     }
 
-    /// Takes an answer from the state of `group`. Returns whether it is a legal one: a value that is
-    /// linearizable, or a refusal that leads the router elsewhere.
+    /// Handles an answer that was served from the state of `group`. Returns whether the answer is
+    /// legal: either a linearizable result, or a refusal that redirects the router to another
+    /// group.
     pub(super) fn on_answer(
         &mut self,
         group: GroupId,
@@ -84,7 +87,8 @@ impl Client {
         }
     }
 
-    /// The attempt has no answer. A write that may have taken effect is not sent again.
+    /// Handles an attempt that ended without an answer. A write that may have taken effect is not
+    /// retried.
     pub(super) fn on_failure(&mut self, is_unknown: bool) {
         self.end_attempt(is_unknown && matches!(self.script[0], Operation::Put(..)));
     }

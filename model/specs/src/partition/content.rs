@@ -1,7 +1,8 @@
 //! The replicated state of a partition, reduced to one value per token.
 //!
-//! It calls the core's rules where `ringleader-table` does: ownership at apply and at each read, and the
-//! descriptor's split and the membership fence when a split is applied.
+//! This module calls the core's rules at the same points as `ringleader-table`. It checks ownership
+//! when it applies a write and on each read. When it applies a split, it splits the descriptor and
+//! checks the membership fence.
 
 use ringleader_core::group::Membership;
 use ringleader_core::host::{Birth, GroupId};
@@ -14,12 +15,12 @@ use std::sync::Arc;
 /// The value of an item. No two writes of a run have the same one.
 pub type Value = u8;
 
-/// What an entry of a partition's log holds.
+/// A command in a partition's log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Command {
     /// Writes an item.
     Put(Token, Value),
-    /// Splits the partition after a token, if it is still in this epoch.
+    /// Splits the partition after a token, provided that the partition is still in this epoch.
     Split(Epoch, Token, Arc<Birth>),
     /// The only part of a snapshot.
     Snapshot(Arc<Content>),
@@ -38,27 +39,28 @@ impl Display for Command {
 /// The state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Content {
-    /// `None` in a replica that was created empty.
+    /// The range and epoch of the partition. `None` in a replica that was created empty.
     pub descriptor: Option<Descriptor>,
-    /// The items that it has.
+    /// The replica's items.
     pub items: BTreeMap<Token, Value>,
-    /// The right halves that it has given away, oldest first.
+    /// The right halves that the partition has split off, oldest first.
     pub(super) children: Vec<(Descriptor, GroupId)>,
 }
 
-/// What an entry has done.
+/// The effect of applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Applied {
-    /// It has written an item.
+    /// The entry wrote an item.
     Written(Token, Value),
-    /// It has split the partition. This is the right half.
+    /// The entry split the partition. The fields are the new child's initial configuration and
+    /// content.
     Forked(Arc<Birth>, Content),
-    /// It has had no effect.
+    /// The entry had no effect.
     Refused,
 }
 
 impl Content {
-    /// Whether the replica serves the item of this token.
+    /// Returns whether the replica serves the item at this token.
     #[must_use]
     pub fn owns(&self, token: Token) -> bool {
         self.descriptor.is_some_and(|descriptor| descriptor.owns(token))

@@ -1,5 +1,6 @@
-//! The control plane, as plans of steps that keep the rules of [`PeerList`]. Its orders travel like any
-//! packet, so they are lost, late and repeated. The planner itself has its own models.
+//! A simplified control plane, which follows fixed plans whose steps obey the rules of
+//! [`PeerList`]. Its orders travel like any other packet, so they may be lost, delayed and
+//! repeated. The real planner has its own models.
 
 use super::content::Command;
 use super::node::Node;
@@ -29,13 +30,14 @@ pub(super) struct Control {
     pub(super) rosters: BTreeMap<GroupId, PeerList>,
     /// The parent of each forked group.
     pub(super) parents: BTreeMap<GroupId, GroupId>,
-    /// What is left of each plan. Plans run side by side.
+    /// The remaining steps of each plan. Plans run concurrently.
     pub(super) plans: Vec<&'static [Step]>,
     /// Whether the current split has been ordered before.
     is_retry: bool,
 }
 
-/// The members of a first peer list have serial numbers below this.
+/// The lowest serial number of an added member. The members of an initial peer list have lower
+/// numbers.
 const FIRST_ADDED: u64 = 10;
 
 type World = State<Partitions>;
@@ -50,12 +52,13 @@ impl Step {
     }
 }
 
-/// The leader of a group, if it has committed its whole log.
+/// Returns the leader of a group, if it has committed its whole log.
 fn settled_leader(state: &World, group: GroupId) -> Option<(u8, &Group<Command>)> {
     leader(state, group).filter(|(_, raft)| raft.commit() == raft.log().last())
 }
 
-/// Whether a step has had its effect. A change of a peer list ends as it is taken, and so never here.
+/// Returns whether a step has taken effect. Always false for a change of a peer list, which is
+/// removed from its plan as soon as it is taken.
 pub(super) fn has_ended(state: &World, step: Step) -> bool {
     match step {
         Step::Split(_, _, child) => leader(state, child).is_some(),
@@ -75,14 +78,14 @@ pub(super) fn observe(state: &mut World) {
     }
 }
 
-/// Whether the control plane would take this step now.
+/// Returns whether the control plane would take this step now.
 pub(super) fn is_due(state: &World, step: Step) -> bool {
     let Some((_, raft)) = settled_leader(state, step.group()) else { return false };
     let roster = &state.nodes.control.rosters[&step.group()];
     match step {
         Step::Split(_, _, child) => !state.nodes.control.rosters.contains_key(&child),
         Step::Change(..) => raft.learner().is_none(),
-        // `ROSTER-2`, which matters once a member has left.
+        // Enforce `ROSTER-2` before a slot is filled. The rule matters only once a member has left.
         Step::List(group, ..) => {
             roster.version == 1
                 || roster.members.iter().all(|member| {
@@ -105,7 +108,8 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
     }
 }
 
-/// The birth of a child on the voters of a parent with this peer list and this configuration.
+/// Returns the initial configuration of a child, placed on the voters of a parent with this peer
+/// list and configuration.
 pub(super) fn birth(child: GroupId, roster: &PeerList, members: Membership) -> Arc<Birth> {
     let voters = roster.members.iter().filter(|it| members.voters.contains(it.slot));
     let founders =
@@ -124,7 +128,7 @@ pub(super) fn order(state: &mut World, step: Step) {
         Step::Split(_, last, child) => {
             let descriptor = state.nodes.all[usize::from(to)].live.views[&group].1.descriptor;
             let epoch = descriptor.expect("a leader has a state").epoch;
-            // The load, and so the split point, has moved by the second attempt.
+            // A retry uses a different split point, as it would if the load had shifted.
             let last =
                 last + u128::from(std::mem::replace(&mut state.nodes.control.is_retry, true));
             let split = Command::Split(epoch, Token(last), birth(child, &before, members));
@@ -147,7 +151,8 @@ pub(super) fn order(state: &mut World, step: Step) {
     }
 }
 
-/// Whether a node lacks the replica that the latest peer list gives it, or has one with an older peer list.
+/// Returns whether a node needs the group's latest peer list: it either lacks the replica that the
+/// list assigns to it, or has a replica with an older list.
 pub(super) fn lacks_peer_list(state: &World, id: u8, group: GroupId) -> bool {
     let (roster, node) = (&state.nodes.control.rosters[&group], &state.nodes.all[usize::from(id)]);
     match node.replicas.get(&group) {
@@ -156,7 +161,8 @@ pub(super) fn lacks_peer_list(state: &World, id: u8, group: GroupId) -> bool {
     }
 }
 
-/// Orders a node to take the latest peer list, and to create its replica. No timeout protects a slow fork.
+/// Orders a node to adopt the latest peer list and create its replica. The model has no timeout
+/// that would give a slow fork time to finish first.
 pub(super) fn send_peer_list(state: &mut World, id: u8, group: GroupId) {
     let control = &*state.nodes.control;
     let roster = control.rosters[&group].clone();
@@ -170,7 +176,8 @@ pub(super) fn send_peer_list(state: &mut World, id: u8, group: GroupId) {
     );
 }
 
-/// Whether a node declines to create a replica, because its replica of the parent will fork it.
+/// Returns whether a node declines to create an empty replica of a child, because its replica of
+/// the parent will fork that child.
 pub(super) fn awaits_fork(node: &Node, child: GroupId, parent: Option<GroupId>) -> bool {
     let view = parent.filter(|it| node.replicas.contains_key(it)).map(|it| &node.live.views[&it]);
     view.is_some_and(|(_, content)| {

@@ -1,5 +1,5 @@
-//! What the nodes do within one step of a model, in order. The check of the refinement reads this journal, because a
-//! step may be a whole cascade of packets.
+//! A journal of what the nodes do within one step of a model, in order. The refinement check needs
+//! it because one step may deliver a whole cascade of packets.
 
 use super::client::Operation;
 use super::content::{Applied, Command, Content};
@@ -12,7 +12,7 @@ use ringleader_core::ids::RequestId;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// A node, and the id of the store that it has. A node that loses its disk gets another store.
+/// A node and the id of its store. A node that loses its disk gets a new store id.
 pub type Holder = (NodeId, u64);
 
 /// One thing that has happened on a node.
@@ -20,13 +20,13 @@ pub type Holder = (NodeId, u64);
 pub enum Fact {
     /// A replica has applied an entry.
     Applied {
-        /// Its group.
+        /// The replica's group.
         group: GroupId,
-        /// Its state after the entry.
+        /// The replica's state after the entry.
         view: View,
         /// The entry's command, unless it is a no-op or a configuration.
         command: Option<Command>,
-        /// What the entry has done.
+        /// The entry's effect.
         effect: Applied,
         /// The voters at that entry.
         voters: Vec<Member>,
@@ -47,18 +47,18 @@ pub enum Fact {
     Halted(GroupId),
     /// A client's request has reached a replica.
     Asked {
-        /// Its group.
+        /// The replica's group.
         group: GroupId,
         /// The id that the answer will have.
         request: RequestId,
-        /// What the client asks for.
+        /// The requested operation.
         operation: Operation,
         /// Whether the replica holds a lease.
         has_lease: bool,
     },
-    /// A replica has answered a request from this state. The flag is false for a write that it refuses.
+    /// A replica has answered a request from this state. The flag is false if it refused a write.
     Answered(GroupId, RequestId, Arc<Content>, bool),
-    /// The node has done all that follows from one input, and has this store in memory.
+    /// The node has finished handling one input, and now has this store in memory.
     Rests(Kept),
 }
 
@@ -72,7 +72,8 @@ impl AsRef<Store> for Kept {
     }
 }
 
-/// The facts since they were last taken. By default it keeps none, so that model checking does not pay for it.
+/// The facts recorded since the journal was last read. By default it records nothing, so that it
+/// adds no cost to model checking.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journal(Option<Vec<(Holder, Fact)>>);
 
@@ -84,7 +85,7 @@ impl Journal {
     }
 }
 
-/// A journal is no part of a model's state.
+/// The journal is not part of a model's state, so it adds nothing to the hash.
 impl Hash for Journal {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

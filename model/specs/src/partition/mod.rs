@@ -7,7 +7,7 @@ mod control;
 mod journal;
 mod node;
 mod observed;
-// For the checker's worlds. It is no part of the stable interface.
+// Public only for the checker's worlds. Not part of the stable interface.
 #[doc(hidden)]
 pub mod parts;
 mod properties;
@@ -44,7 +44,7 @@ const SLOT: [ReplicaId; 4] = [ReplicaId(0), ReplicaId(1), ReplicaId(2), ReplicaI
 const SPLIT_AND_REMOVAL: &[&[Step]] =
     &[&[SPLIT], &[Step::Change(ROOT, Remove(SLOT[2])), Unlist(ROOT, SLOT[2])]];
 
-/// One split on three nodes, and nothing else.
+/// The base scenario: one split on three nodes, with no clients or faults.
 const PLAIN: Partitions = Partitions {
     nodes: 3,
     options: Options::Small,
@@ -57,7 +57,7 @@ const PLAIN: Partitions = Partitions {
     witnesses: &[],
 };
 
-/// A scenario, and the name, bound and tier of each model of it.
+/// A scenario, with the name, bound and tier of each model that checks it.
 struct Family {
     names: &'static [(&'static str, Bound, Tier)],
     question: &'static str,

@@ -1,8 +1,8 @@
 //! One node: the core's [`Registry`], its replicas and their states, driven as the server's host drives them.
 //!
-//! The store holds the registry and every state. A flush makes all of that durable at once, and a crash
-//! goes back to the last flush. A forked replica starts only after a flush. A peer list and a snapshot take
-//! effect with a flush of their own.
+//! The store holds the registry and the state of every replica. A flush makes the whole store
+//! durable at once, and a crash reverts it to the last flush. A forked replica starts only after a
+//! flush. Adopting a peer list or installing a snapshot includes its own flush.
 
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
@@ -16,17 +16,18 @@ use ringleader_core::quorum::ReplicaSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// A state, and the last entry in it.
+/// A replica's state, with the index of the last entry applied to it.
 pub type View = (LogIndex, Arc<Content>);
 
-/// The options of every replica's Raft.
+/// The Raft options that every replica uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Options {
-    /// Those of [`cluster::config`]. Each read takes a round.
+    /// The options of [`cluster::config`]. Each read needs a confirmation round.
     Small,
-    /// The server's: [`Config::new`] unchanged, which adds leases and check-quorum.
+    /// The server's options: [`Config::new`] unchanged, which adds leases and check-quorum.
     Server,
-    /// The fewest that a split needs. Without pre-vote, trimming and pipelining, every order of packets can be explored.
+    /// The minimal options that a split needs. Without pre-vote, trimming and pipelining, every
+    /// order of packets can be explored.
     Bare,
 }
 
@@ -37,7 +38,8 @@ impl Options {
             Self::Server => Config::new(ReplicaId(0), ReplicaSet::first(3)),
             Self::Bare => Config {
                 inflight_entries_max: 1,
-                // Nothing else announces a commit where no heartbeat is sent.
+                // These models send no heartbeats, so followers would not otherwise learn of a
+                // commit.
                 announce_commit: AnnounceCommit::AtOnce,
                 timing: Timing::default(),
                 trim: Trim::Never,
@@ -46,7 +48,7 @@ impl Options {
         }
     }
 
-    /// The time after which every pre-vote window, lease and promise has ended.
+    /// Returns the time after which every pre-vote window, lease and promise has expired.
     pub(super) fn silence(self) -> Tick {
         match self {
             Self::Small | Self::Bare => Tick(1),
@@ -55,10 +57,10 @@ impl Options {
     }
 }
 
-/// What a node keeps, in memory or on its disk.
+/// A node's store, either in memory or on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Store {
-    /// Its replicas and tombstones.
+    /// The node's replicas and tombstones.
     pub registry: Registry,
     /// The state of each replica.
     pub views: BTreeMap<GroupId, View>,
@@ -67,7 +69,7 @@ pub struct Store {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
     pub(super) raft: Raft<Command>,
-    /// Its durable record.
+    /// The replica's durable record in the registry.
     pub(super) record: Shared<Record>,
 }
 
@@ -88,7 +90,7 @@ pub(super) struct Envelope(
     pub(super) u64,
 );
 
-/// What a node does, or what the properties need to know about it.
+/// An output of a node: a message to send, or an event that the properties need to know about.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Output {
     Send(NodeId, Envelope, Message<Command>),
@@ -98,13 +100,16 @@ pub(super) enum Output {
     Created(GroupId, Member),
     Flushed,
     Restarted,
-    /// The state after an entry, the entry's command, what it did, and the configuration in effect.
+    /// A replica has applied an entry. The fields are its group, its new state, the entry's
+    /// command, and the entry's effect with the configuration in force.
     Applied(GroupId, View, Option<Command>, (Applied, Membership)),
-    /// The state of a snapshot has replaced that of the replica.
+    /// A replica has replaced its state with a snapshot.
     Installed(GroupId, View),
-    /// A client's request is answered from this state; `false` if it is a write that was refused.
+    /// A client's request is answered from this state. The flag is false if the request was a write
+    /// and was refused.
     Answered(GroupId, RequestId, Arc<Content>, bool),
-    /// A request has ended without an answer of the state, and whether it may have taken effect.
+    /// A request has ended without a result from the state machine. The flag says whether it may
+    /// have taken effect.
     Failed(GroupId, RequestId, bool),
     Halted(GroupId),
 }
@@ -120,7 +125,7 @@ impl Node {
         self.replicas.get(&group).map(|replica| &replica.raft.group)
     }
 
-    /// Whether a forked replica waits for a flush.
+    /// Returns whether a forked replica is waiting for a flush before it can start.
     pub(super) fn has_unstarted(&self) -> bool {
         self.live.registry.records().any(|(group, _)| !self.replicas.contains_key(&group))
     }
@@ -186,7 +191,7 @@ impl Node {
         }
     }
 
-    /// Gives a replica an input, and carries out all that follows on this node.
+    /// Steps a replica with an input, and carries out all resulting effects on this node.
     pub(super) fn step(
         &mut self,
         group: GroupId,

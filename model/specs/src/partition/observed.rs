@@ -1,4 +1,5 @@
-//! The models of partitions, for a caller that takes their steps itself and reads what each step has done.
+//! An interface to the partition models for a caller that drives their steps itself and reads the
+//! facts of each step.
 
 use super::FAMILIES;
 use super::journal::{Fact, Holder, Journal};
@@ -10,9 +11,9 @@ use stateright::Model;
 
 /// One model of the catalog.
 pub struct Observed {
-    /// Its name.
+    /// The model's name.
     pub name: &'static str,
-    /// Its pinned number of states.
+    /// The model's pinned number of states.
     pub states: usize,
     scenario: Partitions,
     model: Bounded<Partitions>,
@@ -26,7 +27,7 @@ pub struct Run(State<Partitions>);
 pub struct Edge(Action<Event, Packet>);
 
 impl Observed {
-    /// The models in which the control plane splits a group, or changes its members.
+    /// Returns the models in which the control plane splits a group or changes its members.
     pub fn all() -> impl Iterator<Item = Self> {
         FAMILIES.iter().filter(|family| !family.model.plans.is_empty()).flat_map(|family| {
             family.names.iter().map(|&(name, bound, _)| Self {
@@ -38,13 +39,13 @@ impl Observed {
         })
     }
 
-    /// The first state, and the facts of the script that leads there.
+    /// Returns the initial state, and the facts of the setup script that leads to it.
     #[must_use]
     pub fn start(&self) -> (Run, Vec<(Holder, Fact)>) {
         Run::with_facts(self.scenario.start_with(Journal::KEPT))
     }
 
-    /// The steps that are possible in a state.
+    /// Returns the steps that are possible in a state.
     #[must_use]
     pub fn edges(&self, run: &Run) -> Vec<Edge> {
         let mut actions = Vec::new();
@@ -52,13 +53,13 @@ impl Observed {
         actions.into_iter().map(Edge).collect()
     }
 
-    /// The state after a step, and the facts of that step.
+    /// Takes a step. Returns the new state and the facts of that step.
     #[must_use]
     pub fn take(&self, run: &Run, edge: &Edge) -> Option<(Run, Vec<(Holder, Fact)>)> {
         self.model.next_state(&run.0, edge.0.clone()).map(Run::with_facts)
     }
 
-    /// A step in words.
+    /// Describes a step, for traces.
     #[must_use]
     pub fn describe(&self, edge: &Edge) -> String {
         let node = match &edge.0 {
@@ -76,7 +77,7 @@ impl Run {
         (Self(state), facts)
     }
 
-    /// Tells this state from the model's others.
+    /// Returns a fingerprint that distinguishes this state from the model's other states.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
         of_value(&self.0, Width::Wide)

@@ -1,6 +1,8 @@
-//! The nodes and the history of these models as separate parts, for the checker's worlds.
+//! The nodes and the history of the partition models as separate parts, for use in the checker's
+//! worlds.
 //!
-//! A world interns each node by itself and has a network that is a set, so it can explore every order of packets.
+//! A world interns each node separately and models the network as a set, so it can explore every
+//! order of packets.
 
 use super::client::Operation;
 use super::content::Command;
@@ -17,12 +19,13 @@ use ringleader_core::machine::Input;
 
 /// The partition that splits.
 pub const PARENT: GroupId = super::ROOT;
-/// Its right half.
+/// The right half of the parent after the split.
 pub const CHILD: GroupId = super::CHILD;
 /// The last token that the parent keeps after the first order to split.
 const LAST_KEPT: u128 = 10;
 
-/// Three nodes, of which node 0 leads the parent, and the history of clients with these scripts.
+/// Returns the initial state: three nodes, with node 0 leading the parent, and an observer whose
+/// clients have these scripts.
 #[must_use]
 pub fn start(clients: &'static [&'static [Operation]]) -> (Vec<Host>, Observer) {
     let model = Partitions { options: Options::Bare, plans: &[], clients, ..PLAIN };
@@ -35,18 +38,18 @@ pub fn start(clients: &'static [&'static [Operation]]) -> (Vec<Host>, Observer) 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Packet {
     envelope: Envelope,
-    /// What it says.
+    /// The Raft message.
     pub message: Message<Command>,
 }
 
 impl Packet {
-    /// The group to which it belongs.
+    /// Returns the group to which the packet belongs.
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.envelope.0
     }
 
-    /// Another message with the same addresses.
+    /// Returns a packet with the same addresses and a different message.
     #[must_use]
     pub fn saying(&self, message: Message<Command>) -> Self {
         Self { envelope: self.envelope, message }
@@ -62,10 +65,10 @@ pub enum Call {
     Split(Command),
 }
 
-/// What happens to a node.
+/// An input to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// A packet of a node arrives.
+    /// A packet arrives from another node.
     Packet(ReplicaId, Packet),
     /// The replica of a group learns of another node's term.
     Term(ReplicaId, GroupId, Term),
@@ -77,7 +80,7 @@ pub enum Cause {
     Flush,
 }
 
-/// Something that the history must know.
+/// An event that a node reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Note(Output);
 
@@ -85,7 +88,7 @@ impl Note {
     /// A node has started, or has started again.
     pub const RESTARTED: Self = Self(Output::Restarted);
 
-    /// The note in few words, if a trace should show it.
+    /// Briefly describes the event, or returns `None` if traces should omit it.
     #[must_use]
     pub fn describe(&self) -> Option<String> {
         match &self.0 {
@@ -123,24 +126,24 @@ impl Note {
     }
 }
 
-/// A node: its registry, its replicas and their states.
+/// A node, with its registry, its replicas and their states.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Host(Node);
 
 impl Host {
-    /// The replica of a group and its log on disk, if the replica has started.
+    /// Returns the replica of a group and its log on disk, if the replica has started.
     #[must_use]
     pub fn replica(&self, group: GroupId) -> Option<(&Group<Command>, &Durable<Command>)> {
         self.0.replicas.get(&group).map(|it| (&it.raft.group, &*it.raft.disk))
     }
 
-    /// Whether a forked replica waits for a flush.
+    /// Returns whether a forked replica is waiting for a flush before it can start.
     #[must_use]
     pub fn has_unstarted(&self) -> bool {
         self.0.has_unstarted()
     }
 
-    /// The node after a crash.
+    /// Returns the node as it would be after a crash.
     #[must_use]
     pub fn restarted(&self) -> Self {
         let mut node = self.0.clone();
@@ -148,7 +151,8 @@ impl Host {
         Self(node)
     }
 
-    /// Makes its followers forget who leads. With these options nothing depends on that.
+    /// Makes the node's followers forget their leaders' ids, which have no effect under
+    /// `Options::Bare`.
     pub fn forget_leaders(&mut self) {
         self.0.replicas.values_mut().for_each(|it| it.raft.group.forget_leader());
     }
@@ -202,14 +206,15 @@ impl Host {
 /// The clients, the control plane and the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Observer {
-    /// A state without nodes.
+    /// A model state with its nodes removed.
     state: State<Partitions>,
     /// How often the split has been ordered.
     orders: u8,
 }
 
 impl Observer {
-    /// The requests that a node may get now. Clients run side by side, and the split is ordered at most `orders` times.
+    /// Returns the requests that a node may receive now. Clients run concurrently, and the split is
+    /// ordered at most `orders` times.
     #[must_use]
     pub fn calls(&self, host: &Host, orders: u8) -> Vec<(RequestId, Call)> {
         let leader = |group| host.0.raft(group).filter(|it| it.is_leader());
@@ -220,7 +225,8 @@ impl Observer {
                 Call::Client(number, group, client.script[0]),
             ))
         });
-        // The control plane orders what it has seen at the start. The split point has moved by the second order.
+        // The control plane bases each order on the state that it saw at the start, but a repeated
+        // order uses a different split point.
         let order = leader(PARENT).filter(|_| self.orders < orders).map(|raft| {
             let (roster, epoch) = (
                 &self.state.nodes.control.rosters[&PARENT],
@@ -239,7 +245,7 @@ impl Observer {
         clients.chain(order).collect()
     }
 
-    /// Records that a node has got a request.
+    /// Records that a node has received a request.
     pub fn on_call(&mut self, node: ReplicaId, call: &Call) {
         match *call {
             Call::Client(number, ..) => {
@@ -254,7 +260,8 @@ impl Observer {
         Partitions::carry_out(&mut self.state, node.0, output.clone());
     }
 
-    /// Whether a property of the history holds: `OWNER-1`, `OWNER-2`, or one that steps judge.
+    /// Returns whether a property of the history holds. The property is `OWNER-1`, `OWNER-2`, or
+    /// one of those that are checked during steps.
     #[must_use]
     pub fn upholds(&self, property: &str) -> bool {
         match property {
@@ -264,13 +271,14 @@ impl Observer {
         }
     }
 
-    /// How many clients have finished, counted from the first.
+    /// Returns the number of clients that have finished, counting from the first until one that has
+    /// not.
     #[must_use]
     pub fn finished(&self) -> usize {
         self.state.nodes.clients.iter().take_while(|it| it.script.is_empty()).count()
     }
 
-    /// Whether every client has finished, each after it has learned of the child.
+    /// Returns whether every client has learned of the child and then finished.
     #[must_use]
     pub fn has_served_all_by_the_child(&self) -> bool {
         self.state

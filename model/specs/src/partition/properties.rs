@@ -1,4 +1,4 @@
-//! What must hold in every model of partitions, and the record of the past that it takes to tell.
+//! The properties of all partition models, and the history that is needed to check them.
 
 use super::content::{Applied, Content, Value};
 use super::node::View;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 type World = State<Partitions>;
 type Of = Property<Bounded<Partitions>>;
 
-/// Something that must happen in some run, or the model does not test what it claims to.
+/// A situation that some run must reach, or the model would not test what it claims to.
 pub(super) type Witness = (&'static str, fn(&Bounded<Partitions>, &World) -> bool);
 
 /// The tokens that are checked. They include both sides of every split point.
@@ -24,7 +24,8 @@ const TOKENS: [u128; 10] = [0, 10, 11, 12, 20, 21, 22, 30, 31, u128::MAX];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct History {
-    /// The state of each group after each entry from 1 on, as the first replica to get there had it.
+    /// The state of each group after each entry, starting at index 1, as recorded by the first
+    /// replica that applied the entry.
     states: BTreeMap<GroupId, Vec<Arc<Content>>>,
     values: BTreeMap<Token, Value>,
     written: BTreeSet<Value>,
@@ -47,7 +48,7 @@ impl History {
         self.values.get(&token).copied()
     }
 
-    /// The latest state of each group.
+    /// Returns the latest state of each group.
     fn latest(&self) -> impl Iterator<Item = (GroupId, &Content)> {
         self.states.iter().filter_map(|(group, states)| Some((*group, &**states.last()?)))
     }
@@ -56,12 +57,12 @@ impl History {
         self.latest().map(|it| it.1).filter(move |content| content.owns(Token(token)))
     }
 
-    /// `OWNER-1`.
+    /// Checks `OWNER-1`: no token has more than one owner.
     pub(super) fn no_token_has_two_owners(&self) -> bool {
         TOKENS.iter().all(|it| self.owners(*it).count() <= 1)
     }
 
-    /// `OWNER-2`: each token has an owner, and that has the token's latest value.
+    /// Checks `OWNER-2`: each token has an owner, which holds the token's latest value.
     pub(super) fn owners_have_every_value(&self) -> bool {
         TOKENS.iter().all(|&token| {
             let value = self.value(Token(token));
@@ -109,7 +110,8 @@ pub(super) fn on_applied(
     }
 }
 
-/// `MATCH-1`: the holder of a slot has durably what its leader counts on.
+/// Checks `MATCH-1`: the replica in each slot durably holds every entry that its leader counts as
+/// matched for that slot.
 fn leaders_count_real_copies(state: &World) -> bool {
     let replicas = state.nodes.all.iter().flat_map(|node| &node.replicas);
     replicas.filter(|(_, it)| it.raft.group.is_leader()).all(|(group, leader)| {
@@ -124,7 +126,8 @@ fn leaders_count_real_copies(state: &World) -> bool {
     })
 }
 
-/// `SNAPSHOT-8` for the first partition.
+/// Checks `SNAPSHOT-8` for the first partition: every election quorum includes a replica whose
+/// durable state covers all trimmed entries.
 fn every_quorum_has_what_is_trimmed(state: &World) -> bool {
     let replicas = || state.nodes.all.iter().filter_map(|it| Some((it, it.replicas.get(&ROOT)?)));
     let trimmed = replicas().map(|(_, it)| it.raft.disk.log.start().index).max();
@@ -133,8 +136,8 @@ fn every_quorum_has_what_is_trimmed(state: &World) -> bool {
     !Quorum::Election.is_met(lacking, state.nodes.control.rosters[&ROOT].membership().voters)
 }
 
-/// The goal of `PROGRESS-3`: every client has finished, and every partition has a leader whose voters on
-/// working nodes have its whole log.
+/// Returns whether the goal of `PROGRESS-3` is reached: every client has finished, and every
+/// partition has a leader whose voters on working nodes have its whole log.
 pub(super) fn is_served(state: &World) -> bool {
     let works = |id: u8| state.network.is_connected(id) && state.nodes.wiped != Some(id);
     let is_whole = |group: GroupId| {
@@ -150,7 +153,7 @@ pub(super) fn is_served(state: &World) -> bool {
         && state.nodes.history.latest().all(|(group, _)| is_whole(group))
 }
 
-/// Whether two terms are left for the way to the goal.
+/// Returns whether two terms are still in reserve for reaching the goal.
 pub(super) fn has_terms_left(state: &World) -> bool {
     let mut replicas = state.nodes.all.iter().flat_map(|node| node.replicas.values());
     replicas.all(|it| it.raft.group.term() <= Term(TERM_MAX.0 - 2))

@@ -1,4 +1,5 @@
-//! When the properties of partitions test something, and so which of them a model claims.
+//! The triggers of the partition properties: the situations without which they hold trivially.
+//! These decide which properties a model claims.
 
 use super::control::Step;
 use super::world::{Partitions, ROOT};

@@ -1,7 +1,8 @@
-//! Random walks of the same nodes, beyond the bounds of the models.
+//! Random walks over the nodes of the partition models, which go beyond those models' bounds.
 //!
-//! Any packet may be lost, repeated or overtaken, and any node may crash or be cut off at any moment. Clients ask any
-//! replica for any key. The control plane splits groups again and again while it adds and removes their members.
+//! Any packet may be lost, duplicated or reordered, and any node may crash or be cut off at any
+//! moment. Clients send requests for any key to any replica. The control plane splits groups
+//! repeatedly while it also adds and removes their members.
 
 use super::PLAIN;
 use super::client::Operation;
@@ -19,9 +20,9 @@ use ringleader_engine::search::random::Random;
 use std::collections::{BTreeMap, VecDeque};
 
 const NODES: u8 = 4;
-/// The most packets in flight. The oldest one is lost when there are more.
+/// The maximum number of packets in flight. Beyond that, the oldest packets are lost.
 const LETTERS_MAX: usize = 64;
-/// The most packets that one step delivers in order.
+/// The maximum number of packets that one step delivers in order.
 const BURST_MAX: usize = 24;
 
 /// The state of a walk.
@@ -30,13 +31,13 @@ pub struct Walk {
     state: State<Partitions>,
     /// The packets in flight, oldest first.
     letters: VecDeque<Letter<Packet>>,
-    /// What is left of the change of members that each group is undergoing.
+    /// The remaining steps of each group's current membership change.
     tasks: BTreeMap<GroupId, Vec<Step>>,
-    /// How many ids of groups and of requests have been given out.
+    /// The number of group ids given out so far. `requests` is the same for request ids.
     groups: u64,
     requests: u64,
     last_value: Value,
-    /// One in so many steps is a fault.
+    /// The average number of steps per fault.
     calm: usize,
 }
 
@@ -46,9 +47,10 @@ pub struct Move(Kind);
 
 #[derive(Debug)]
 enum Kind {
-    /// So many packets arrive in order.
+    /// This number of packets arrive in order.
     Deliver(usize),
-    /// The packet at this place of the queue arrives, and stays in flight if it is repeated.
+    /// The packet at this position in the queue arrives out of order. If `is_repeated` is true, it
+    /// also stays in flight.
     Overtake {
         at: usize,
         is_repeated: bool,
@@ -59,7 +61,7 @@ enum Kind {
     Happen(u8, Event),
     Ask(u8, GroupId, Operation),
     Transfer(u8, GroupId, ReplicaId),
-    /// All clocks advance alike.
+    /// All clocks advance by the same amount.
     Wait(Tick),
     Order(Step),
     /// The control plane begins to add a member to a group, or to remove one.
@@ -73,12 +75,14 @@ fn pick<T>(random: &mut Random, items: impl IntoIterator<Item = T>) -> Option<T>
 }
 
 impl Walk {
-    /// The tokens that clients use and that groups are split after. They include those of the first items.
+    /// The tokens that clients access and after which groups are split. They include the tokens of
+    /// the initial items.
     pub const TOKENS: [u128; 12] = [9, 10, 11, 12, 13, 19, 20, 21, 22, 29, 30, 31];
-    /// The most splits that the control plane orders.
+    /// The maximum number of splits that the control plane orders.
     pub const SPLITS_MAX: u64 = 8;
 
-    /// The first state, and the facts of the script that leads there. Half of all walks have the server's options.
+    /// Returns the initial state, and the facts of the setup script that leads to it. Half of all
+    /// walks use the server's Raft options.
     #[must_use]
     pub fn start(random: &mut Random) -> (Self, Vec<(Holder, Fact)>) {
         let scenario = Partitions {
@@ -98,7 +102,7 @@ impl Walk {
         )
     }
 
-    /// Proposes a step. The choice may come to nothing.
+    /// Chooses a random step. Returns `None` if the chosen kind of step is not possible.
     #[must_use]
     pub fn choose(&self, random: &mut Random) -> Option<Move> {
         let kind = if random.below(self.calm) == 0 {
@@ -151,7 +155,7 @@ impl Walk {
         Some(Kind::Happen(id, event))
     }
 
-    /// A timer, a flush or a client's request.
+    /// Chooses a timer, a flush or a client's request.
     fn work(&self, random: &mut Random) -> Option<Kind> {
         let leaders = || self.replicas().filter(|it| it.2.is_leader());
         match random.below(8) {
@@ -166,7 +170,8 @@ impl Walk {
             }
             _ => {
                 let (id, group, _) = pick(random, leaders())?;
-                // The first choice is any key. The second is one that this replica believes to own.
+                // Choose any key one time in three, and otherwise a key that this replica believes
+                // it owns.
                 let content = &self.state.nodes.all[usize::from(id)].live.views[&group].1;
                 let is_own = |it: &u128| content.owns(Operation::Get(*it).token());
                 let token = match random.below(3) {
@@ -190,7 +195,8 @@ impl Walk {
             0 | 1 if self.groups <= Self::SPLITS_MAX => {
                 let (id, _) = leader(&self.state, group)?;
                 let content = &self.state.nodes.all[usize::from(id)].live.views[&group].1;
-                // `control::order` cuts one token later in every order but the first.
+                // `control::order` moves the split point one token later in every order but the
+                // first, so the partition must own the next token too.
                 let is_inside = |it: &&[u128]| {
                     it[1] == it[0] + 1 && content.owns(Operation::Get(it[1]).token())
                 };
@@ -236,7 +242,8 @@ impl Walk {
             Kind::Overtake { at, is_repeated } => self.deliver(at, is_repeated),
             Kind::Lose(at) => drop(self.letters.remove(at)),
             Kind::Delay => self.letters.rotate_left(1),
-            // The model's own event lets every lease of the group expire first, and forgets the numbers of pre-votes.
+            // Fire the timer directly. The model's own event would first let every lease of the
+            // group expire, and reset the pre-vote counters.
             Kind::Happen(id, Event::Timer(group, Timer::Election))
                 if leader(&self.state, group).is_some() =>
             {
@@ -286,10 +293,11 @@ impl Walk {
         }
     }
 
-    /// Moves what the nodes have sent to the packets in flight.
+    /// Moves the packets that the nodes have sent into the walk's own queue.
     fn collect_letters(&mut self) {
         while let Some(letter) = self.state.network.take() {
-            // A node's agent refuses a late change of members (`CONTROL-2`), so such an order arrives at once.
+            // Deliver a membership change at once, because a real node's agent would refuse a late
+            // one (`CONTROL-2`).
             if matches!(letter.packet, Packet::Change(..)) {
                 self.scenario.receive(&mut self.state, letter);
             } else {
@@ -299,7 +307,7 @@ impl Walk {
         self.letters.drain(..self.letters.len().saturating_sub(LETTERS_MAX));
     }
 
-    /// A step in words.
+    /// Describes a step, for traces.
     #[must_use]
     pub fn describe(&self, Move(step): &Move) -> String {
         let letter = |at: usize| {

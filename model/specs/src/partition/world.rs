@@ -1,4 +1,5 @@
-//! Nodes, clients and the control plane together: what may happen next, and what each event does.
+//! The world of the partition models, which combines nodes, clients and the control plane. It
+//! defines the possible events and their effects.
 
 use super::client::{Client, Operation};
 use super::content::{Command, Content};
@@ -22,15 +23,15 @@ pub(super) const ROOT: GroupId = GroupId::FIRST_PARTITION;
 pub(super) const CONTROL: u8 = 4;
 /// The id of every node's first store.
 pub(super) const STORE: u64 = 1;
-/// No replica campaigns beyond this term.
+/// The last term in which a replica may campaign.
 pub(super) const TERM_MAX: Term = Term(6);
-/// The control plane ignores the answers to its requests.
+/// The id of the control plane's requests, whose answers are ignored.
 pub(super) const UNHEARD: RequestId = RequestId(u64::MAX - 1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Restart,
-    /// The node may return, or not.
+    /// The node is cut off from the network, and may or may not return.
     Isolate,
     /// Node 0, the first leader, is isolated for good.
     Depose,
@@ -45,13 +46,15 @@ pub(super) struct Partitions {
     pub(super) options: Options,
     /// Whether node 1 holds a log replica of the first partition.
     pub(super) has_log_replica: bool,
-    /// Whether node 2 is isolated at the start. Leaders may then give up on it.
+    /// Whether node 2 is isolated at the start. Leaders may then give up on that node.
     pub(super) has_absent_node: bool,
-    /// Whether the first step of the first plan, a split, has ended at the start.
+    /// Whether the first step of the first plan, which is a split, is already complete in the
+    /// initial state.
     pub(super) begins_split: bool,
     pub(super) faults: &'static [Fault],
     pub(super) plans: &'static [&'static [Step]],
-    /// One client runs after another, each with a router that knows only the first partition.
+    /// The clients' scripts. The clients run one after another, each with a router that initially
+    /// knows only the first partition.
     pub(super) clients: &'static [&'static [Operation]],
     pub(super) witnesses: &'static [Witness],
 }
@@ -80,7 +83,7 @@ pub(super) fn column(node: NodeId) -> u8 {
     u8::try_from(node.0).expect("a few nodes")
 }
 
-/// The name of a column in a sentence.
+/// Returns the name of a trace column, for use in a sentence.
 pub(super) fn name_of(column: u8) -> String {
     if column == CONTROL { "the control plane".to_owned() } else { format!("node {column}") }
 }
@@ -110,7 +113,7 @@ pub(super) enum Event {
     Remind(u8, GroupId),
 }
 
-/// The connected leader of a group with the highest term, and its node.
+/// Returns the group's connected leader with the highest term, and its node.
 pub(super) fn leader(state: &State<Partitions>, group: GroupId) -> Option<(u8, &Group<Command>)> {
     let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
     let replicas =
@@ -118,8 +121,9 @@ pub(super) fn leader(state: &State<Partitions>, group: GroupId) -> Option<(u8, &
     replicas.filter(|(_, raft)| raft.is_leader()).max_by_key(|(_, raft)| raft.term())
 }
 
-/// The node whose election timer fires first in a calm run: the last of those with the latest log. So a
-/// child's leader is seldom on the node of its parent's.
+/// Returns the node whose election timer fires first in a calm run, which is the highest-numbered
+/// node among those with the most recent log. As a result, a child's leader is seldom on the same
+/// node as its parent's leader.
 fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
     let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
     let replicas =
@@ -128,7 +132,8 @@ fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
     candidates.max_by_key(|(_, raft)| raft.log().end()).map(|(id, _)| id)
 }
 
-/// Whether a connected replica has yet to hear that a leader's last entry is committed.
+/// Returns whether some connected replica has yet to learn that the leader's last entry is
+/// committed.
 fn has_news(state: &State<Partitions>, group: GroupId, leader: &Group<Command>) -> bool {
     let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
     let mut replicas = connected.filter_map(|id| state.nodes.all[usize::from(id)].raft(group));
@@ -183,7 +188,8 @@ impl Partitions {
         }
     }
 
-    /// Makes a client wait for node `id`. Returns the group that it asks, and the id of its request.
+    /// Records that a client has sent its current operation to node `id`. Returns the target group
+    /// and the request id.
     pub(super) fn begin_attempt(
         state: &mut State<Self>,
         number: usize,
@@ -198,12 +204,12 @@ impl Partitions {
         (group, Self::request_id(number, client))
     }
 
-    /// The id of a client's current request.
+    /// Returns the id of a client's current request.
     pub(super) fn request_id(number: usize, client: &Client) -> RequestId {
         RequestId((100 * number + client.script.len()) as u64)
     }
 
-    /// The client that still waits for this request.
+    /// Returns the client that is still waiting for this request, if any.
     fn asker(
         state: &mut State<Self>,
         at: (u8, GroupId),
@@ -230,7 +236,7 @@ impl Partitions {
         Self::on_node(state, id, |node, out| node.step(group, input, out));
     }
 
-    /// A client's request reaches a replica.
+    /// Delivers a client's request to a replica.
     pub(super) fn ask(
         state: &mut State<Self>,
         (id, group): (u8, GroupId),
@@ -256,7 +262,8 @@ impl Partitions {
             }
             return events;
         }
-        // With leases each heartbeat begins a round, so heartbeats without news would make the model infinite.
+        // With leases, each heartbeat begins a new round, so unrestricted heartbeats would make the
+        // model infinite. Allow one only if it tells a replica something new.
         let may_beat =
             is_connected && (self.options == Options::Small || has_news(state, group, raft));
         events.extend(may_beat.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
@@ -320,7 +327,7 @@ impl Partitions {
         }
     }
 
-    /// The first state. The journal gets the facts of the script that leads there.
+    /// Builds the initial state, and records the facts of the setup script in `journal`.
     pub(super) fn start_with(&self, journal: Journal) -> State<Self> {
         let member = |node: u8| {
             let is_log = self.has_log_replica && node == 1;
@@ -391,7 +398,8 @@ impl Cluster for Partitions {
         }
         for (plan, steps) in state.nodes.control.plans.iter().enumerate() {
             let step = steps.first().filter(|step| control::is_due(state, **step));
-            // A replica that was removed hears nothing more, and waits for a peer list without it.
+            // `Unlist` must eventually happen, because a removed replica gets no more Raft messages
+            // and waits for a peer list that omits it.
             let kind =
                 if matches!(step, Some(Step::Unlist(..))) { Kind::Fair } else { Kind::Optional };
             events.extend(step.map(|step| (kind, CONTROL, Event::Plan(plan, *step))));

@@ -1,4 +1,6 @@
-//! The models with the server's options, with the replicas' turns in each step. `cargo prove` follows those turns.
+//! An interface to the models with the server's options that exposes the replicas' *turns* in each
+//! step. A turn is one replica's handling of one input. `cargo prove` follows these turns in its
+//! refinement check.
 
 use super::{CATALOG, Command, Event, Packet, Production, State};
 use crate::cluster::{Action, Bounded};
@@ -10,7 +12,8 @@ use ringleader_engine::search::fingerprint::{Width, of_value};
 use stateright::Model;
 use std::hash::{Hash, Hasher};
 
-/// The turns since the last step began, if they are kept. They are no part of a state's identity.
+/// The turns since the last step began, or `None` if they are not recorded. They are not part of a
+/// state's identity.
 #[derive(Clone, Debug)]
 pub(super) struct Journal(Option<Vec<Turn<Command>>>);
 
@@ -33,7 +36,7 @@ impl Journal {
         }
     }
 
-    /// Notes the turn that an input has begun. Pending writes are numbered from 1.
+    /// Records a new turn for an input. Pending writes are numbered from 1.
     pub(super) fn note_step(
         &mut self,
         input: Input<Group<Command>>,
@@ -58,21 +61,22 @@ impl Journal {
     }
 }
 
-/// One model. Its three replicas are the first voters, and begin with empty disks.
+/// A model with the server's options. Its three replicas are the initial voters, and start with
+/// empty disks.
 #[non_exhaustive]
 pub struct Observed {
-    /// Its name in the catalog.
+    /// The model's name in the catalog.
     pub name: &'static str,
-    /// Its pinned number of states.
+    /// The model's pinned number of states.
     pub states: usize,
     model: Bounded<Production>,
 }
 
-/// A state of such a model.
+/// A state of an `Observed` model.
 #[non_exhaustive]
 pub struct Position(State);
 
-/// An action of such a model.
+/// An action of an `Observed` model.
 #[non_exhaustive]
 pub struct Step(Action<Event, Packet>);
 
@@ -83,7 +87,7 @@ impl Position {
         (Self(state), turns)
     }
 
-    /// What identifies the state in a search.
+    /// Returns the fingerprint that identifies the state in a search.
     #[must_use]
     pub fn fingerprint(&self) -> [u64; 2] {
         of_value(&self.0, Width::Wide).0
@@ -91,7 +95,7 @@ impl Position {
 }
 
 impl Observed {
-    /// All of these models.
+    /// Returns all models with the server's options.
     #[must_use]
     pub fn catalog() -> Vec<Self> {
         let observed = |entry: super::Entry| Self {
@@ -105,13 +109,13 @@ impl Observed {
         CATALOG.map(observed).into()
     }
 
-    /// The first state, and the turns of the election that precedes it.
+    /// Returns the initial state, and the turns of the election that leads to it.
     #[must_use]
     pub fn start(&self) -> (Position, Vec<Turn<Command>>) {
         Position::with_turns(self.model.init_states().remove(0))
     }
 
-    /// What may happen in a state.
+    /// Returns the steps that are possible in a state.
     #[must_use]
     pub fn steps(&self, position: &Position) -> Vec<Step> {
         let mut actions = Vec::new();
@@ -119,13 +123,13 @@ impl Observed {
         actions.into_iter().map(Step).collect()
     }
 
-    /// The state after a step, and the turns in that step.
+    /// Takes a step. Returns the new state and the turns in that step.
     #[must_use]
     pub fn take(&self, position: &Position, step: &Step) -> Option<(Position, Vec<Turn<Command>>)> {
         self.model.next_state(&position.0, step.0.clone()).map(Position::with_turns)
     }
 
-    /// A step in words.
+    /// Describes a step, for traces.
     #[must_use]
     pub fn describe(&self, step: &Step) -> String {
         let node = match &step.0 {

@@ -11,7 +11,8 @@ use ringleader_engine::cli::{self, Catalog, output};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-/// The models of whole nodes allocate much, and take about a tenth less time with this allocator.
+/// With this allocator, the models of whole nodes, which allocate heavily, take about 10 % less
+/// time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -75,7 +76,8 @@ fn main() -> ExitCode {
 }
 
 fn catalog() -> Catalog {
-    // Users start this program by the alias in a checkout, and elsewhere by its installed name.
+    // In a checkout, users start this program through the alias `cargo model`. Elsewhere they use
+    // its installed name.
     let is_ours = std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
     Catalog::new()
         .invocation(if is_ours { "cargo model" } else { "model" })
@@ -86,8 +88,9 @@ fn catalog() -> Catalog {
         .with_tier(Tier::Deep, models::deep())
 }
 
-/// A search accesses its tables at random, and runs up to a third faster on huge pages. glibc reads that
-/// setting only at startup, so the program re-executes itself with it, unless the user has set the variable.
+/// Makes the allocator use huge pages, on which a search runs up to a third faster because it
+/// accesses its tables at random. glibc reads the setting only at startup, so the program
+/// re-executes itself with `GLIBC_TUNABLES` set, unless the user has already set that variable.
 fn ask_for_huge_pages() {
     const TUNABLES: &str = "GLIBC_TUNABLES";
     if cfg!(target_env = "gnu")
@@ -96,7 +99,7 @@ fn ask_for_huge_pages() {
     {
         let mut anew = Command::new(program);
         anew.args(std::env::args_os().skip(1)).env(TUNABLES, "glibc.malloc.hugetlb=1");
-        // If that fails, it goes on as it is.
+        // If `exec` fails, continue without huge pages.
         let _ = anew.exec();
     }
 }

@@ -30,8 +30,8 @@ pub(crate) struct Mutants {
     /// Also check that no smaller model with the same property kills the mutant.
     #[arg(long)]
     smallest: bool,
-    /// Search for the first seed of the simulator of whole servers that kills each mutant, and write that seed into the
-    /// mutant's file.
+    /// For each mutant, find the first seed of the whole-server simulator that kills it, and record
+    /// that seed in the mutant's file.
     #[arg(long, conflicts_with_all = ["by", "list", "smallest"])]
     refresh_seeds: bool,
     /// List the mutants without running them.
@@ -40,13 +40,13 @@ pub(crate) struct Mutants {
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
-    /// Build the simulator with every mutant behind the switch, and print its path.
+    /// Build the simulator with all mutants selectable at run time, and print its path.
     #[arg(long, conflicts_with_all = ["names", "list", "build_server"])]
     build_simulator: bool,
     /// Build the server with this mutant, and print its path.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["names", "list"])]
     build_server: Option<String>,
-    /// The mutants for which the simulator runs whole servers.
+    /// The names of the mutants that are checked with the whole-server simulator.
     #[arg(skip)]
     on_server: RefCell<BTreeSet<String>>,
 }
@@ -56,7 +56,7 @@ pub(crate) struct Mutants {
 enum By {
     Model,
     Simulator,
-    /// The simulator of whole servers, also for the mutants that name it beside another check.
+    /// The whole-server simulator. Includes the mutants that list it in addition to another check.
     Server,
     Test,
 }
@@ -71,17 +71,19 @@ impl By {
     }
 }
 
-/// A mutant may make the state space larger: a survivor must not run for ever.
+/// The time limit for checking a model with a mutant. A mutant may enlarge the state space, and the
+/// search must end even if the mutant survives.
 const TIME_LIMIT_SECONDS: &str = "720";
 
-/// Seeds that must hold where nothing is broken.
+/// The number of seeds in the control run, all of which must pass without a mutant.
 const CONTROL_SEEDS: u64 = 50;
 
 /// The seeds of one run of the simulator.
 enum Seeds {
     /// Seeds of the simulation of one Raft group.
     OfOneGroup(Range<u64>),
-    /// The seeds of `simulate server` in this range whose settings and faults have all these texts.
+    /// The seeds of `simulate server` in `range` whose settings and faults contain every string in
+    /// `having`.
     OfServers { range: Range<u64>, having: Vec<String> },
 }
 
@@ -91,7 +93,7 @@ impl Seeds {
     }
 }
 
-/// What became of one mutant.
+/// The result of testing one mutant.
 struct Tried {
     mutant: Mutant,
     outcome: Outcome,
@@ -101,13 +103,14 @@ struct Tried {
 enum Outcome {
     /// The expected check failed.
     Killed(Kill),
-    /// This model kills it, although it is smaller than the one that the mutant names.
+    /// The mutant was killed by this model, which is smaller than the model named in the mutant's
+    /// file.
     Oversized(&'static str),
-    /// This model, this test or the simulator did not kill it.
+    /// The mutant survived the named check: a model, a test or the simulator.
     Survived(String),
-    /// The time ran out in this model, or in the simulator.
+    /// The named check, a model or the simulator, ran out of time.
     Undecided(String),
-    /// It does not apply, or does not build.
+    /// The mutant could not be applied or does not build.
     Broken(String),
 }
 
@@ -115,9 +118,9 @@ enum Outcome {
 struct Kill {
     /// The property that was violated, or the test that failed.
     property: String,
-    /// Steps of a counterexample, or seeds that it took; 0 for a test.
+    /// The length of the counterexample in steps, or the number of seeds needed. Zero for a test.
     depth: u64,
-    /// What happened; empty for a test.
+    /// A diagram of the failing execution. Empty for a test.
     diagram: String,
 }
 
@@ -206,11 +209,13 @@ impl Mutants {
         self.on_server.borrow().contains(&mutant.name)
     }
 
-    /// The control run: every check must pass without a mutant, or a kill would prove nothing.
+    /// Runs every check without a mutant. Each must pass, or its failure with a mutant would prove
+    /// nothing.
     fn control(&self, build: &mut SwitchedBuild, mutants: &[Mutant]) -> Result<()> {
         let checks = || mutants.iter().map(|mutant| &mutant.check);
         let simulated = mutants.iter().filter(|it| matches!(it.check, Check::Simulator { .. }));
-        // A seed of whole servers takes long, so only the seeds that kill a mutant get a control run.
+        // Whole-server seeds are slow, so they are left out here. `try_server` does a control run
+        // of just the seed that kills a mutant.
         if simulated.into_iter().any(|it| !self.runs_on_server(it)) {
             let simulated = simulate(build, &Seeds::OfOneGroup(0..CONTROL_SEEDS), None)?;
             if simulated["verdict"] != "holds" {
@@ -272,8 +277,9 @@ impl Mutants {
         }
     }
 
-    /// Tries the seed in a mutant's file, and then the first seeds. Any change of the server's timing may have made
-    /// the recorded seed harmless.
+    /// Runs the whole-server simulator with the seed recorded in the mutant's file. If the mutant
+    /// survives, searches the first `seeds` seeds, because any change in the server's timing can
+    /// make the recorded seed miss the bug.
     fn try_server(
         &self,
         build: &mut SwitchedBuild,
@@ -301,7 +307,8 @@ impl Mutants {
         Ok(outcome)
     }
 
-    /// Tries a mutant where it must survive, then where it must be killed: last in `named`, for its counterexample.
+    /// Runs a mutant first in the models that it must survive, and then in those that must kill it.
+    /// The model `named` runs last, so that its counterexample is the one returned.
     fn try_models(
         &self,
         build: &mut SwitchedBuild,
@@ -327,7 +334,8 @@ impl Mutants {
         try_in(named)
     }
 
-    /// The models in which a mutant must survive.
+    /// Returns the smaller models that a mutant must survive. The list is empty without
+    /// `--smallest`.
     fn smaller_models(&self, check: &Check) -> Vec<&'static str> {
         match check {
             Check::Model { model, property } if self.smallest => models::smaller(model, property),
@@ -354,7 +362,7 @@ fn build_server(root: &Path, all: Vec<Mutant>, mutant: &Mutant) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// The middle one of the numbers of seeds that the simulator took.
+/// Returns the median number of seeds that the simulator needed to kill a mutant.
 fn median_seeds(tried: &[Tried]) -> Option<u64> {
     let of_simulator = |it: &&Tried| matches!(it.mutant.check, Check::Simulator { .. });
     let seeds = |it: &Tried| match &it.outcome {
@@ -369,7 +377,7 @@ fn median_seeds(tried: &[Tried]) -> Option<u64> {
     all.get(all.len() / 2).copied()
 }
 
-/// The first characters of what is too long for a column.
+/// Truncates text to fit a column of the listing.
 fn fit(text: &str) -> String {
     text.chars().take(24).collect()
 }

@@ -37,7 +37,7 @@ pub(crate) struct QuorumTable {
     /// The largest replication factor N.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=3))]
     copies: u8,
-    /// Only these N, R and W.
+    /// Check only this combination of N, R and W.
     #[arg(long, value_name = "N,R,W", value_parser = parse_only)]
     only: Option<(u8, u8, u8)>,
     /// Draw the shortest counterexample to the next stronger guarantee under each line.
@@ -80,7 +80,7 @@ impl QuorumTable {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Explores the cells, several at a time, and says on standard error how far it is.
+    /// Explores the table's cells in parallel, and reports progress on standard error.
     fn explore(&self, cells: &[Cell]) -> Vec<Explored> {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let threads = self.threads.map_or(cores, usize::from);

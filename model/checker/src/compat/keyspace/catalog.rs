@@ -13,11 +13,12 @@ use ringleader_core::keyspace::range::Token;
 
 const LOST_WRITE: &str = "a crash lost a write on its way";
 
-/// What is not reached: nothing is learned without a message, and safety needs no timers.
+/// The actions that these models never take. Nodes learn only through real messages, and safety
+/// checks need no timers.
 const SENT: [&str; 2] = ["hear", "timer"];
 const SENT_WITHOUT_CRASH: [&str; 4] = ["hear", "timer", "crash", LOST_WRITE];
 
-/// Every fsync a step of its own, with at most two on their way on one node.
+/// Makes each fsync a separate step, with at most two pending per node.
 const OWN_STEP: Fsync = Fsync::OwnStep { pending_max: 2 };
 
 const fn bounds(crashes: u8, fsync: Fsync) -> Bounds {
@@ -40,7 +41,8 @@ fn client(router: u8, script: &[Asked]) -> Client {
     Client { router, script: script.to_vec() }
 }
 
-/// Four keys on both sides of 2.
+/// Returns a keyspace with the keys 1 to 4, so that a split after key 2 leaves two keys on each
+/// side.
 fn keyspace(hosts: u8, routers: u8, clients: Vec<Client>, changes: &[Change]) -> KeyspaceProtocol {
     let (keys, changes) = (vec![1, 2, 3, 4], changes.to_vec());
     KeyspaceProtocol { hosts, routers, keys, clients, changes, timers: false }
@@ -170,7 +172,7 @@ pub fn standard() -> Vec<Entry<KeyspaceProtocol>> {
 
 const NESTED: [&str; 3] = PROMISES;
 
-/// Every key has one owner, and no client waits.
+/// Returns whether every key has exactly one owner and no router has an open request.
 fn everything_is_owned_and_answered(world: &World<KeyspaceProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let owners = |key: &u128| {

@@ -19,20 +19,20 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 /// A router or a host.
 pub type Party = Either<Router<Value>, Host<Value>>;
 
-/// Requests of the control plane are numbered as if it were this client.
+/// The client id under which the control plane's requests are numbered.
 const CONTROL_PLANE: u8 = 200;
 
-/// What a client does next.
+/// An operation in a client's script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Asked {
-    /// Writes a value that no other client writes.
+    /// Writes to this key a value that no other client writes.
     Put(u128),
-    /// Reads.
+    /// Reads this key.
     Get(u128),
 }
 
 impl Asked {
-    /// The key that it is about.
+    /// Returns the token of the key that the operation accesses.
     pub(crate) fn token(self) -> Token {
         match self {
             Self::Put(token) | Self::Get(token) => Token(token),
@@ -40,37 +40,39 @@ impl Asked {
     }
 }
 
-/// One client: asks one thing after another, always the same router.
+/// A client, which sends its requests one at a time and always to the same router.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Client {
-    /// Which router, counted from 0.
+    /// The index of the client's router, counted from 0.
     pub router: u8,
-    /// What it asks, in order.
+    /// The client's operations, in order.
     pub script: Vec<Asked>,
 }
 
-/// The keyspace within bounds. Hosts come first, then routers. At first host 0 has one partition
-/// with everything.
+/// A bounded model of the keyspace. Hosts have the lowest node ids, followed by routers. Initially
+/// host 0 has a single partition that covers all keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyspaceProtocol {
-    /// How many hosts.
+    /// The number of hosts.
     pub hosts: u8,
-    /// How many routers.
+    /// The number of routers.
     pub routers: u8,
-    /// The keys that are looked at.
+    /// The keys for which the properties are checked.
     pub keys: Vec<u128>,
     /// The clients.
     pub clients: Vec<Client>,
-    /// What the control plane asks for, each once, of whichever host has that partition.
+    /// The changes that the control plane requests. Each is requested once, from whichever host has
+    /// the partition.
     pub changes: Vec<Change>,
-    /// Whether timers fire. Safety needs none: nothing is ever lost for good.
+    /// Whether timers fire. Safety checks need no timers, because the modeled network never loses a
+    /// message permanently.
     pub timers: bool,
 }
 
-/// What a step tells the world.
+/// An event that a step reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A client asked, or the control plane.
+    /// A client or the control plane made a request.
     Invoked(RequestId),
     /// A client was answered.
     Done(RequestId, Option<Value>),
@@ -78,25 +80,26 @@ pub enum Event {
     Changed(RequestId, Outcome),
 }
 
-/// What the world remembers.
+/// The ghost state: the history that the properties need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// What clients saw, by key.
+    /// The clients' observations of each key.
     seen: Vec<Seen>,
-    /// How many operations each client has asked for, and whether it waits.
+    /// For each client, the number of operations that it has requested, and whether it is waiting
+    /// for a response.
     clients: Vec<(u8, bool)>,
-    /// Which changes were asked for.
+    /// For each change, whether the control plane has requested it.
     changes: Vec<bool>,
-    /// How many changes were begun.
+    /// The number of changes that have begun.
     begun: u8,
-    /// What was promised for each key.
+    /// For each key, the highest `until` that a `Change::Promise` has promised.
     promised: Vec<u64>,
 }
 
-/// What is worked out once about a node.
+/// Derived facts about a node, computed once per node state.
 #[derive(Debug)]
 pub struct View {
-    /// The machine that a crash now would leave.
+    /// The machine as it would recover from a crash in this state.
     recovered: Party,
 }
 
@@ -105,7 +108,7 @@ const MARKS: [&str; 3] =
 const _: () = assert!(MARK_LOST_WRITE == 0);
 
 impl KeyspaceProtocol {
-    /// Whether some change may take this assignment's place.
+    /// Returns whether one of the planned changes may replace this assignment.
     fn may_change(&self, known: Assignment) -> bool {
         self.changes.iter().any(|change| match *change {
             Change::Split { partition, .. } => partition == known.partition,
@@ -192,7 +195,7 @@ impl Protocol for KeyspaceProtocol {
         }
     }
 
-    /// `COPY-3`: whatever shows a change is said only once the change is on the disk.
+    /// Checks `COPY-3`: a message that reveals a change is sent only after the change is on disk.
     fn on_send(
         &self,
         from: &Node<Self>,
@@ -251,7 +254,7 @@ impl Protocol for KeyspaceProtocol {
             Event::Changed(request, outcome) => {
                 ghost.begun += u8::from(outcome == Outcome::Begun);
                 let change = self.changes.get(usize::from(client_of(request).1)).copied();
-                // A promise for the first partition is one for every key.
+                // The first partition covers all keys, so its promise applies to every key.
                 if let (Some(Change::Promise { until, .. }), Outcome::Begun) = (change, outcome) {
                     ghost.promised.iter_mut().for_each(|it| *it = until.max(*it));
                 }
@@ -287,8 +290,8 @@ impl Protocol for KeyspaceProtocol {
         View { recovered: node.recovered_machine(self) }
     }
 
-    /// Each rule forgets what the receiver will ignore in this state and in every later one, a
-    /// crash included.
+    /// Classifies a message as obsolete only if its receiver would ignore it in this state and in
+    /// every later state, even after a crash.
     fn concerns(
         &self,
         from: ReplicaId,
@@ -331,10 +334,12 @@ impl Protocol for KeyspaceProtocol {
         may_crash: bool,
     ) -> bool {
         match message {
-            // A request that was answered long ago may yet be refused, and the refusal be news.
+            // Even a request that was answered long ago may be delivered again and refused, and the
+            // refusal may update the router's map.
             Message::Do { number, token, .. } => {
                 let may_learn = |party: &Party| {
-                    // A map with a hole finds nothing, and is for `MAP-1` to report.
+                    // A lookup could fail in a map with a gap. Skip such a map, and let `MAP-1`
+                    // report it.
                     let router = party.first().filter(|it| it.map().covers_everything_once());
                     router.is_some_and(|it| self.may_change(it.map().find(*token)))
                 };
@@ -350,7 +355,7 @@ impl Protocol for KeyspaceProtocol {
         }
     }
 
-    /// Names mean something here: no two nodes are alike.
+    /// Returns the node unchanged, because no two nodes of this model are interchangeable.
     fn rename(&self, node: &Node<Self>, _: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
         node.clone()
     }
@@ -364,7 +369,8 @@ impl Protocol for KeyspaceProtocol {
             always("MAP-1", |_, it| {
                 routers(it).all(|router| router.map().covers_everything_once())
             }),
-            // Each redirect is news of a change; two are enough where nothing changes any more.
+            // Each redirect tells the router of one change. Once the changes have stopped, two
+            // redirects are enough.
             always("REDIRECT-1", |_, it| {
                 let enough = it.ghost.begun.max(2);
                 routers(it).all(|router| router.redirects_max() <= enough)
@@ -530,7 +536,8 @@ impl KeyspaceProtocol {
     ) -> Vec<(RequestId, <Party as Machine>::Request)> {
         let mut requests = Vec::new();
         for (client, (it, &(asked, waits))) in (0..).zip(self.clients.iter().zip(&ghost.clients)) {
-            // A router that has nothing open lost the request in a crash, and the client goes on.
+            // If the client is waiting but its router has no open request, the router lost the
+            // request in a crash, and the client moves on to its next operation.
             if self.hosts + it.router != id.0 || waits && router.open_requests() > 0 {
                 continue;
             }
@@ -567,7 +574,8 @@ impl KeyspaceProtocol {
     }
 }
 
-/// Whether a host knows that the token has had a later epoch, or serves this one.
+/// Returns whether a host knows of `epoch` or a later epoch for this token. Always true for a
+/// router.
 fn is_past(party: &Party, token: Token, epoch: Epoch) -> bool {
     let Some(host) = party.second() else { return true };
     let latest = host.partitions().filter(|it| it.assignment.range.contains(token));
@@ -579,7 +587,7 @@ fn is_leaving(party: &Party, assignment: &Assignment) -> bool {
     party.second().is_some_and(|host| host.partitions().any(|it| it.stage == stage))
 }
 
-/// Whether a node would do nothing about this message but answer it.
+/// Returns whether a node would at most answer this message, without changing its state.
 fn only_answers(party: &Party, from: ReplicaId, message: &Message<Value>) -> bool {
     let mut after = party.clone();
     let mut effects = Effects::new();
@@ -599,7 +607,7 @@ fn partitions<'b>(it: Shown<'_, 'b>) -> impl Iterator<Item = &'b Partition<Value
     it.nodes.iter().filter_map(|node| node.machine.second()).flat_map(Host::partitions)
 }
 
-/// The partitions that may answer for a token.
+/// Returns the partitions that may serve a token.
 pub(crate) fn owners<'b>(
     it: Shown<'_, 'b>,
     token: Token,

@@ -11,15 +11,18 @@ use ringleader_core::group::Change;
 use ringleader_core::ids::ReplicaId;
 
 const LOST_WRITE: &str = "a crash lost a write on its way";
-/// Writes are durable at once, and no node crashes.
+/// The actions and marks that are unreachable when writes are durable at once and no node crashes.
 const CALM: [&str; 3] = ["persist", "crash", LOST_WRITE];
-/// Nor is there a second leader that other replicas could learn of.
+/// The actions and marks of `CALM`, and also `hear`: with a single term, there is no newer leader
+/// for a replica to learn of.
 const ONE_TERM: [&str; 4] = ["hear", "persist", "crash", LOST_WRITE];
 
-/// Who campaigns, as bit masks: one replica for the parent, another for the child.
+/// The candidates, as bit masks: one replica campaigns for the parent, and a different one for the
+/// child.
 const APART: [u8; 2] = [0b001, 0b010];
 
-/// One client, one thing after another. Keys 1 and 2 go left.
+/// Returns a model in which a single client runs `script` in order. Keys 1 and 2 belong to the left
+/// child.
 fn split(candidates: [u8; 2], terms: [u64; 2], script: &[Asked]) -> StoreProtocol {
     let [parent, child] = [0, 1].map(|at| (candidates[at], terms[at]));
     StoreProtocol {

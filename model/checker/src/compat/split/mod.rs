@@ -28,32 +28,37 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 use std::collections::BTreeMap;
 
-/// The partition that all begins with.
+/// The initial partition, which is the one that splits.
 const PARENT: PartitionId = PartitionId(1);
 
-/// The request to split is numbered as if it were this client's.
+/// The client id under which the control plane's requests, such as the split, are numbered.
 const CONTROL_PLANE: u8 = 200;
 
-/// What a model adds to plain groups.
+/// The optional features that a model adds to plain Raft groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Options {
-    /// Which replicas hold a log and no state, as a bit mask.
+    /// The log replicas, which hold a log but no state, as a bit mask.
     pub log_replicas: u8,
-    /// So many of the replicas start outside the parent: those with the highest ids.
+    /// The number of replicas that are initially not members of the parent. These replicas have the
+    /// highest ids.
     pub outside: u8,
-    /// A change of the parent's members that its leader is asked for once.
+    /// A membership change that is requested once from the parent's leader.
     pub change: Option<Change>,
-    /// The groups' rules about time.
+    /// The timing rules of the Raft groups.
     pub timing: Timing,
-    /// What time does.
+    /// The model of time.
     pub clocks: Clocks,
-    /// Whether replica `k` alone campaigns for the parent's term `k + 1`, only the first leader is asked
-    /// to read, and renews its lease, once, and only it and children are asked to write.
+    /// Whether leaders take turns, which restricts the executions as follows:
+    ///
+    /// - Only replica `k` campaigns for term `k + 1` of the parent.
+    /// - Only the parent's first leader receives reads, and it renews its lease once.
+    /// - Only that leader and the children receive writes.
     pub in_turn: bool,
 }
 
 impl Options {
-    /// Three replicas that hold a state, no change, no clock.
+    /// The default options: every replica holds state, membership is fixed, and there are no
+    /// clocks.
     pub const PLAIN: Self = Self {
         log_replicas: 0,
         outside: 0,
@@ -64,62 +69,66 @@ impl Options {
     };
 }
 
-/// The replicas of a parent and its children within bounds.
+/// A bounded model of the replicas of a parent partition and its children.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoreProtocol {
-    /// How many nodes. Each has a replica of every partition.
+    /// The number of nodes. Each node has a replica of every partition.
     pub replicas: u8,
-    /// The replicas that may campaign for the parent, as a bit mask, and the last term in which one does.
+    /// The replicas that may campaign for the parent, as a bit mask, and the last term in which
+    /// they may do so.
     pub parent: (u8, u64),
-    /// The same for those children of which a client asks anything.
+    /// The replicas that may campaign for a child, as a bit mask, and the last term in which they
+    /// may do so. Only children that a client accesses hold elections.
     pub child: (u8, u64),
-    /// What each client asks, one thing after another.
+    /// The operations of each client, in order.
     pub clients: Vec<Vec<Asked>>,
     /// The last token of the left child.
     pub split_at: u128,
-    /// What else there is.
+    /// The model's optional features.
     pub options: Options,
 }
 
-/// What a step tells the world.
+/// An event that a step reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A client asked, or the control plane.
+    /// A client or the control plane made a request.
     Invoked(RequestId),
     /// A client was answered.
     Done(RequestId, Option<Value>),
-    /// A client's request met the end of its partition, or of a leader.
+    /// A client's request ended without a result, because its partition ended or its leader was
+    /// deposed.
     Ended(RequestId),
     /// The partition was split.
     Split,
-    /// Its members changed.
+    /// The parent's membership changed.
     Changed,
 }
 
-/// What the world remembers.
+/// The ghost state: the history that the properties need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// What clients saw, by key.
+    /// The clients' observations of each key.
     seen: BTreeMap<u128, Seen>,
-    /// How many operations each client has asked for, and whether it waits.
+    /// For each client, the number of operations that it has requested, and whether it is waiting
+    /// for a response.
     clients: Vec<(u8, bool)>,
-    /// The split, and the change of members.
+    /// The progress of the split and of the membership change.
     steps: [Step; 2],
 }
 
-/// What became of something that the control plane asks for once.
+/// The progress of an operation that the control plane requests once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Step {
-    /// No client has asked for it.
+    /// The operation has not been requested yet.
     #[default]
     Ahead,
-    /// A client has asked for it.
+    /// The operation has been requested.
     Asked,
-    /// It was done, and answered.
+    /// The operation has completed and been answered.
     Done,
 }
 
-/// Their numbers.
+/// The index of the split in `Ghost::steps`. `CHANGE` is the index of the membership change.
 const SPLIT: u8 = 0;
 const CHANGE: u8 = 1;
 
@@ -129,19 +138,20 @@ impl Ghost {
     }
 }
 
-/// What is worked out once about a node: by partition, if a crash now would leave it.
+/// Derived facts about a node, computed once per node state. There is one view for each partition
+/// that would survive a crash in this state.
 #[derive(Debug)]
 pub struct Views(BTreeMap<PartitionId, View<Command<Value>>>);
 
 type StoreNode = Node<StoreProtocol>;
 
 impl StoreProtocol {
-    /// Which replicas hold a log and no state.
+    /// Returns the log replicas, which hold a log but no state.
     fn log_only(&self) -> ReplicaSet {
         masked(self.options.log_replicas, self.replicas)
     }
 
-    /// Whether a leader is asked for something else than the split.
+    /// Returns whether `Options::in_turn` allows a client to send this operation to this leader.
     fn is_its_turn(
         &self,
         (partition, leader): (PartitionId, &Replica<Value>),
@@ -157,7 +167,7 @@ impl StoreProtocol {
         self.clients.get(usize::from(client))?.get(usize::from(index)).copied()
     }
 
-    /// Whether a client asks anything of this range.
+    /// Returns whether any client accesses a key in this range.
     fn is_asked_of(&self, range: KeyRange) -> bool {
         self.clients.iter().flatten().any(|asked| range.contains(asked.token()))
     }
@@ -292,7 +302,8 @@ impl Protocol for StoreProtocol {
                     && candidates & 1 << group.id().0 != 0
                     && (of_parent || self.is_asked_of(replica.content().range))
             }
-            // Nothing is lost for good: leaders need not repeat themselves, but for their leases.
+            // The modeled network never loses a message permanently, so a leader needs heartbeats
+            // only to renew its lease.
             group::Timer::Heartbeat => {
                 let has_lease = self.options.timing.lease.is_some() && group.is_leader();
                 let is_first = of_parent && group.term() == Term(1);
@@ -306,7 +317,8 @@ impl Protocol for StoreProtocol {
         self.options.clocks
     }
 
-    /// As in the world of one group ([`crate::protocols::group`]). Only a leader of the parent renews its lease.
+    /// Lets only a leader of the parent have a slow clock, because no other replica renews a lease.
+    /// The model of a single group ([`crate::protocols::group`]) makes the same reduction.
     fn may_be_slow(&self, node: &StoreNode) -> bool {
         node.machine.replica(PARENT).is_some_and(|it| it.group().is_leader())
     }
@@ -319,8 +331,9 @@ impl Protocol for StoreProtocol {
         holds_a_lease(node).next().is_some()
     }
 
-    /// A client asks the leader of any partition that owns the key or owned it: routers know no better. A
-    /// write whose leader knows of the split already would only be told of the children.
+    /// Lets a client send its request to the leader of any partition that owns the key or once
+    /// owned it, because a router's map may be stale. Writes to a leader that already knows of the
+    /// split are omitted, since that leader would only redirect them to the children.
     fn requests(&self, ghost: &Ghost, node: &StoreNode) -> Vec<(RequestId, Request<Value>)> {
         let mut requests = Vec::new();
         let leading = || node.machine.replicas().filter(|(_, it)| it.group().is_leader());
@@ -370,8 +383,9 @@ impl Protocol for StoreProtocol {
         Views(recovered.replicas().map(&mut view).collect())
     }
 
-    /// What a message means to a group is the same as anywhere ([`crate::protocols::group`]). Where a partition is
-    /// not known yet, or a crash would take it away, every message of its group may act later.
+    /// Classifies a message by the same rules as the model of a single group
+    /// ([`crate::protocols::group`]). If the receiver does not know the partition yet, or would
+    /// forget it in a crash, every message for that partition may still have an effect.
     fn concerns(
         &self,
         from: ReplicaId,
@@ -389,7 +403,7 @@ impl Protocol for StoreProtocol {
         let disk = to.disk.groups.get(partition).unwrap_or(&nothing);
         let to = To { machine, disk, view, minds_leader: true, may_pull: true };
         match relevance::receiver(from, message, &to, may_crash) {
-            // What has no gist here is kept whole.
+            // This adapter defines no gists, so the whole message is kept.
             Concern::Teaches => Concern::Acts,
             concern @ (Concern::Acts | Concern::Answers | Concern::Spent) => concern,
         }
@@ -412,7 +426,8 @@ impl Protocol for StoreProtocol {
         node.renamed(node.machine.rename(name), node.disk.rename(name), pending, name)
     }
 
-    /// Of the parent's terms nodes hear as in the world of one group; of a child's, messages tell.
+    /// Treats `NewerTerm` as an implicit message for the parent, as the model of a single group
+    /// does. The children send it through the network.
     fn is_hearsay(&self, message: &Message<Value>) -> bool {
         message.partition == PARENT && matches!(message.message, group::Message::NewerTerm { .. })
     }
@@ -596,7 +611,8 @@ impl Bounded for StoreProtocol {
     }
 }
 
-/// The groups here whose leader may answer reads alone.
+/// Returns the groups that this node leads with a valid lease, so that it may answer their reads
+/// locally.
 fn holds_a_lease(node: &StoreNode) -> impl Iterator<Item = (PartitionId, &Group<Command<Value>>)> {
     let groups = node.machine.replicas().map(|(id, it)| (id, it.group()));
     groups.filter(|(_, group)| group.holds_lease(node.now()))
@@ -614,7 +630,8 @@ fn leads_later(it: &Snapshot<'_, StoreProtocol>, partition: PartitionId, term: T
     groups.map(Replica::group).any(|group| group.is_leader() && group.term() > term)
 }
 
-/// `SPLIT-3`: who takes part in a child has begun it, or the parent's leader speaks to it.
+/// Checks `SPLIT-3`: every voter of a child has either started that child or is still a voter of
+/// the parent, so that the parent's leader will tell it of the split.
 fn everybody_may_hear_of_the_split(it: &Snapshot<'_, StoreProtocol>) -> bool {
     let parents = it.nodes.iter().filter_map(|node| node.machine.replica(PARENT));
     let leaders = parents.map(Replica::group).filter(|group| group.is_leader());
@@ -628,7 +645,7 @@ fn everybody_may_hear_of_the_split(it: &Snapshot<'_, StoreProtocol>) -> bool {
     })
 }
 
-/// Whether a node does more with a request than to refuse it.
+/// Returns whether a node would accept a request rather than refuse it at once.
 fn is_taken(node: &StoreNode, id: RequestId, request: &Request<Value>) -> bool {
     let (mut after, mut effects) = (node.machine.clone(), Effects::new());
     after.step(node.now(), Input::Request { id, request: request.clone() }, &mut effects);

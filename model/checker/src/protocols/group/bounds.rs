@@ -9,11 +9,13 @@ use ringleader_core::quorum::Quorum;
 use ringleader_engine::Parameters;
 use ringleader_world::NODES_MAX;
 
-/// The most terms, commands or reads. The numbers of writes and reads must not meet, and no search gets this far.
+/// The upper limit on terms, commands and reads. It keeps the request ids of writes and reads from
+/// overlapping, and no search could finish at such bounds anyway.
 const COUNT_MAX: u8 = 20;
 
-/// The situations that need a leader which some voter has not elected. If every voter must vote, then an election
-/// deposes the old leader before the new one exists, and the winner's log is at least as recent as every other.
+/// The situations that can occur only if a leader can be elected without some voter's vote. If an
+/// election needs every vote, it deposes the old leader before the new one exists, and the winner's
+/// log is at least as recent as every other log.
 const WITH_A_DISSENTER: [&str; 9] = [
     "two leaders at once, in different terms",
     "a candidate gave way to a leader of its term",
@@ -29,13 +31,15 @@ const WITH_A_DISSENTER: [&str; 9] = [
 impl Chosen for GroupProtocol {
     fn chosen(&self, has_reserve: bool, parameters: &mut Parameters) -> Self {
         let mut chosen = self.clone();
-        // Membership changes, log replicas and cuts name particular replicas.
+        // The number of replicas is fixed in models with membership changes, log replicas or cut
+        // links, because those refer to particular replicas.
         if self.members == Members::FIXED && self.log_replicas == 0 && !self.time.cuts {
             let least = if self.time.in_turn || self.mortal != 0 { 2 } else { 1 };
             let most = u8::try_from(NODES_MAX).unwrap_or(u8::MAX);
             chosen.replicas = parameters.get("replicas", self.replicas, least..=most);
         }
-        // Less than the reserve would show a trap where there is only a bound.
+        // A search for traps keeps a term and a command in reserve. With smaller bounds, it would
+        // report a state that has merely reached the bounds as a trap.
         let (terms, commands) =
             if has_reserve { (self.terms.min(3), self.commands.min(2)) } else { (1, 0) };
         chosen.terms = parameters.get("terms", self.terms, terms..=COUNT_MAX.into());
@@ -58,15 +62,17 @@ impl Bounded for GroupProtocol {
         .join(", ")
     }
 
-    /// Every Raft model runs both elections and replication. It counts as an election model if its
-    /// bounds are spent on leadership: pre-vote, leases, transfers, or many terms.
+    /// Classifies the model as `election` or `replication`. Every Raft model exercises both, so a
+    /// model counts as `election` if it concentrates on leadership: pre-vote, leases, transfers, or
+    /// many terms.
     fn subject(&self) -> &'static str {
         let Timed { timing, transfers, .. } = self.time;
         let is_election = timing != Timed::OFF.timing || transfers > 0 || self.terms > 3;
         if is_election { "election" } else { "replication" }
     }
 
-    /// No server uses `group::session` or these models' tokens. The server's are those of `session_token`.
+    /// Returns false for the models of sessions and session tokens. The server uses neither
+    /// `group::session` nor these models' tokens. Its own tokens are checked in `session_token`.
     fn is_served(&self) -> bool {
         self.retries == 0 && self.clients == Clients::Unrelated
     }
@@ -75,17 +81,20 @@ impl Bounded for GroupProtocol {
         super::triggers::of(self)
     }
 
-    /// With majorities, only a group of one or two needs every vote. Other quorums may need it in any group.
+    /// Rules out the situations in `WITH_A_DISSENTER` if an election needs every vote. With
+    /// majority quorums that is so only in a group of one or two, but with other quorums it may be
+    /// so in any group.
     fn ruled_out(&self) -> &'static [&'static str] {
         let voters = usize::from(self.replicas);
         let is_unanimous = !Quorum::Election.is_met_by_count(voters - 1, voters);
-        // If one of two replicas leaves, the other is elected without it.
+        // If one of two replicas is removed, the other can be elected without its vote.
         let may_be_left_alone = voters == 2 && self.members.may_change();
         if is_unanimous && !may_be_left_alone { &WITH_A_DISSENTER } else { &[] }
     }
 
     fn restrictions(&self) -> Vec<String> {
-        // No `..` in these patterns: a new field does not compile until it is considered here.
+        // These patterns avoid `..`, so that adding a field is a compile error until the field is
+        // handled here.
         let Self {
             replicas,
             terms: _,
@@ -106,7 +115,7 @@ impl Bounded for GroupProtocol {
             after_loss,
             retries,
             clients,
-            // A reduction: it removes no execution.
+            // This is a reduction, not a restriction: it excludes no execution.
             hearsay: _,
         } = *self;
         let Timed {

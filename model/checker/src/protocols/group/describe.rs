@@ -106,9 +106,10 @@ pub(super) fn describe_event(event: &Event) -> Option<String> {
     }
 }
 
-/// How many ticks of its clock something lasts; nothing if it is over.
+/// Describes for how many more ticks `lasts` stays true. Returns an empty string if it is already
+/// false.
 fn time_left(what: &str, now: Tick, lasts: impl Fn(Tick) -> bool) -> String {
-    /// Longer than any span of a model.
+    /// A limit that exceeds every time span in the models.
     const TICKS_MAX: u64 = 99;
     match (0..TICKS_MAX).take_while(|later| lasts(Tick(now.0 + later))).count() {
         0 => String::new(),

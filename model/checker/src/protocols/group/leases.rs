@@ -1,8 +1,9 @@
 //! Models of pre-vote, leases and leadership transfer.
 //!
-//! There are two kinds. With *free* clocks anything may be late, and the question is whether a lease is
-//! ever relied on too long. With *prompt* clocks only network partitions delay messages, and the question
-//! is whether a reachable leader is left alone and an unreachable one is replaced.
+//! There are two kinds of model. With *free* clocks, anything may be delayed, and the question is
+//! whether a leader ever relies on a lease for too long. With *prompt* clocks, only network
+//! partitions delay messages, and the question is whether a reachable leader stays in office and an
+//! unreachable one is replaced.
 
 use super::{GroupProtocol, always, sometimes, unbroken};
 use crate::world::clock::Clocks;
@@ -14,37 +15,41 @@ use ringleader_core::group::{Group, Message, Request, Timing};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::quorum::Quorum;
 
-/// What a world about time adds to the group's bounds. Off, nothing is added.
+/// The additional bounds of a model with clocks. `Timed::OFF` adds none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timed {
-    /// The machine's rules about time.
+    /// The timing rules of the Raft machine.
     pub timing: Timing,
-    /// What time does.
+    /// The model of time.
     pub clocks: Clocks,
-    /// How long a follower waits for a leader, where clocks are prompt.
+    /// How long a follower waits for a leader, in models with prompt clocks.
     pub election_timeout: Tick,
-    /// A leader's heartbeat starts a round while it has started fewer than this in its term.
+    /// The number of confirmation rounds in a term after which a leader's heartbeat starts no more.
     pub rounds: u64,
-    /// How often a replica may poll its peers in one term.
+    /// The maximum number of pre-votes that a replica may start in one term.
     pub polls: u64,
-    /// How often a host may ask for another leader.
+    /// The maximum number of leadership transfers that hosts request.
     pub transfers: u8,
-    /// How many eventual reads clients may ask for.
+    /// The maximum number of eventual reads that clients request.
     pub peeks: u8,
-    /// Whether followers' clocks run at every rate, and not only at the fastest. Every clock may then also run ahead
-    /// between two steps of time.
+    /// Whether followers' clocks may run at any rate, rather than only at the fastest. If so, any
+    /// clock may also run ahead between two time steps.
     pub every_rate: bool,
-    /// Whether replica `k` alone campaigns for term `k + 1`, unless it is told to by a leader, and is
-    /// asked there for command `k + 1`; the first alone is asked to read, and to renew its lease. In
-    /// prompt worlds, only the first campaign is in turn. Where membership changes come in any order, the first two
-    /// replicas alternate.
+    /// Whether leaders come in a fixed order, which restricts the executions as follows:
+    ///
+    /// - Only replica `k` campaigns for term `k + 1`, except in a leadership transfer.
+    /// - Command `k + 1` is sent only to the leader of term `k + 1`.
+    /// - Only the first leader receives reads and renews its lease.
+    ///
+    /// With prompt clocks, only the first campaign is restricted. If membership changes may come in
+    /// any order, the first two replicas campaign alternately.
     pub in_turn: bool,
     /// Whether links may be cut.
     pub cuts: bool,
 }
 
 impl Timed {
-    /// No rule about time, no clock.
+    /// The settings of a model without clocks or timing rules.
     pub const OFF: Self = Self {
         timing: Timing { evidence: None, quorum_timeout: None, lease: None, promise: None },
         clocks: Clocks::Off,
@@ -58,20 +63,22 @@ impl Timed {
         cuts: false,
     };
 
-    /// The rules of one replica. Where a promise is set, replicas differ: only the first has a lease.
+    /// Returns the timing rules of one replica. If `promise` is set, only the first replica has a
+    /// lease.
     pub(super) fn of(&self, id: ReplicaId) -> Timing {
         let lease = self.timing.lease.filter(|_| self.timing.promise.is_none() || id.0 == 0);
         Timing { lease, ..self.timing }
     }
 }
 
-/// Eventual reads are numbered from here.
+/// The first request id for eventual reads.
 pub(super) const FIRST_PEEK: u64 = 200;
-/// Transfers are numbered from here.
+/// The first request id for leadership transfers.
 const FIRST_TRANSFER: u64 = 300;
 
-/// Whether a leader's heartbeat is worth its step: it repeats what may be lost, keeps followers
-/// quiet, or starts a round. In prompt worlds the last term is where the story ends.
+/// Returns whether a leader's heartbeat timer may fire. It fires only if the heartbeat has a
+/// purpose: to resend lost messages, keep followers from campaigning, or start a confirmation
+/// round. With prompt clocks, the run ends when the last term is reached.
 pub(super) fn may_beat(protocol: &GroupProtocol, machine: &Group<Value>) -> bool {
     let Timed { timing, clocks, rounds, .. } = protocol.time;
     let starts_a_round =
@@ -81,28 +88,31 @@ pub(super) fn may_beat(protocol: &GroupProtocol, machine: &Group<Value>) -> bool
     protocol.heartbeats && goes_on || starts_a_round
 }
 
-/// Whether a leader may be asked for what is meant for the leader of this term.
+/// Returns whether this leader may receive a request that a fixed order of leaders assigns to
+/// `term`. Always true if the order is not fixed.
 pub(super) fn is_its_turn(protocol: &GroupProtocol, machine: &Group<Value>, term: u8) -> bool {
     !protocol.time.in_turn || machine.term().0 == u64::from(term)
 }
 
-/// Whether a replica may campaign, or ask whether to, as far as the bounds go.
+/// Returns whether the bounds allow a replica to start a campaign or a pre-vote.
 pub(super) fn may_campaign(protocol: &GroupProtocol, machine: &Group<Value>) -> bool {
     let Timed { polls, in_turn, cuts, .. } = protocol.time;
     let in_turn = in_turn && (!cuts || machine.term().0 == 0);
-    // Competing changes matter only if the first leader can return.
+    // If changes may compete, let the first two replicas alternate, because the competition matters
+    // only if the first leader can be elected again.
     let turn = if protocol.members.in_order { machine.term().0 } else { machine.term().0 % 2 };
     let is_its_turn = u64::from(machine.id().0) == turn;
     machine.term().0 < protocol.terms && machine.polls() < polls && (!in_turn || is_its_turn)
 }
 
-/// Whether the bounds on time or on the order of leaders single this replica out.
+/// Returns whether the timing rules or the order of leaders give this replica a special role.
 pub(super) fn is_named(protocol: &GroupProtocol, id: ReplicaId) -> bool {
     let Timed { timing, in_turn, cuts, .. } = protocol.time;
     cuts || in_turn && u64::from(id.0) < protocol.terms || timing.promise.is_some() && id.0 == 0
 }
 
-/// Whether a message of its leader may still end a poll of this replica, although the replica has heard it before.
+/// Returns whether a message from the receiver's leader may still abort a pre-vote of the receiver,
+/// even if the message is a duplicate.
 pub(super) fn may_end_a_poll(
     protocol: &GroupProtocol,
     message: &Message<Value>,
@@ -116,7 +126,8 @@ pub(super) fn may_end_a_poll(
         && (may_crash || may_campaign(protocol, to))
 }
 
-/// Eventual reads of any node, and transfers to each of a leader's peers.
+/// Returns the eventual reads that clients may send to this node and, if it is a leader, a
+/// leadership transfer to each of its peers.
 pub(super) fn requests(
     protocol: &GroupProtocol,
     (peeks, transfers): (u8, u8),
@@ -137,12 +148,13 @@ pub(super) fn requests(
     requests
 }
 
-/// Whether a request is an eventual read.
+/// Returns whether a request is an eventual read.
 pub(super) fn is_peek(id: RequestId) -> bool {
     (FIRST_PEEK..FIRST_TRANSFER).contains(&id.0)
 }
 
-/// Looks at a step: campaigns without a pre-vote, writes by a leader that gives way.
+/// Checks a step for two violations: a campaign without a pre-vote, and a write accepted during a
+/// leadership transfer.
 pub(super) fn watch(
     protocol: &GroupProtocol,
     (before, after): (&Group<Value>, &Group<Value>),
@@ -150,12 +162,14 @@ pub(super) fn watch(
 ) {
     let Timed { timing, transfers, .. } = protocol.time;
     let campaigns = after.is_candidate() && after.term() > before.term();
-    // Where hosts ask for transfers, a campaign may begin without a poll.
+    // In a leadership transfer, a campaign may begin without a pre-vote, so check only models
+    // without transfers.
     if campaigns && timing.evidence.is_some() && transfers == 0 && !before.is_asking() {
         out.violate("PREVOTE-2: a campaign that no leader asked for begins with a poll");
     }
     let gave_way = before.gives_way_to().is_some();
-    // The step that aborts a transfer promotes the learner that waited for it.
+    // The step that aborts a transfer may append an entry, to promote a learner whose promotion the
+    // transfer had delayed.
     let promotes_afterwards =
         after.gives_way_to().is_none() && before.learner().is_some() && after.learner().is_none();
     if gave_way
@@ -167,7 +181,7 @@ pub(super) fn watch(
     }
 }
 
-/// What `from` says would break a rule.
+/// Returns the invariant that `from` violates by sending this message, if any.
 pub(super) fn on_send(
     from: &Node<GroupProtocol>,
     to: ReplicaId,
@@ -191,7 +205,7 @@ pub(super) fn on_send(
     None
 }
 
-/// What must hold because of time, and what some state must show.
+/// Returns the invariants and the `sometimes` properties that concern time.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let Timed { timing, clocks, transfers, peeks, .. } = protocol.time;
     let mut properties: Vec<Property<GroupProtocol>> = Vec::new();
@@ -245,15 +259,16 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
     properties
 }
 
-/// The names of invariants that a step or a message of these rules may break.
+/// The names of the invariants that this module checks on steps and messages.
 pub(super) const NAMES: [&str; 4] = ["PREVOTE-1", "PREVOTE-2", "TRANSFER-1", "TRANSFER-2"];
 
 fn leads_later(it: &Snapshot<'_, GroupProtocol>, term: u64) -> bool {
     it.nodes.iter().any(|node| node.machine.is_leader() && node.machine.term().0 > term)
 }
 
-/// `CHURN-1`: no replica campaigns in a later term while a commit quorum hears its leader; and as long as no
-/// link is cut, the first leader leads on.
+/// Returns whether `CHURN-1` is violated. The property says that no replica campaigns in a later
+/// term while a commit quorum is hearing from its leader, and that the first leader stays in office
+/// as long as no link is cut.
 fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
     let whole = it.nodes.iter().all(|node| node.deaf_to().size() == 0);
     if whole && it.nodes.iter().any(|node| node.machine.term().0 > 1) {
@@ -275,8 +290,8 @@ fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
     })
 }
 
-/// Where links are cut: a leader has committed in its own term, and a commit quorum that it can talk
-/// with both ways has applied all that it holds.
+/// Returns whether a leader has committed in its own term, and a commit quorum that is connected to
+/// it in both directions has applied its whole log. This is the goal in models that cut links.
 #[must_use]
 pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
@@ -291,8 +306,8 @@ pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
     })
 }
 
-/// Whether some node can talk both ways with both quorums, and the last term and the last poll are
-/// untouched.
+/// Returns whether some node is connected in both directions to both an election quorum and a
+/// commit quorum, and the last term and the last pre-vote are still unused.
 #[must_use]
 pub fn could_be_led(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
@@ -307,7 +322,7 @@ pub fn could_be_led(world: &World<GroupProtocol>, state: &State) -> bool {
     nodes.iter().all(within) && nodes.iter().any(|node| reaches(node))
 }
 
-/// Whether what each says reaches the other.
+/// Returns whether two nodes are connected in both directions.
 fn talk(one: &Node<GroupProtocol>, other: &Node<GroupProtocol>) -> bool {
     !one.deaf_to().contains(other.id) && !other.deaf_to().contains(one.id)
 }

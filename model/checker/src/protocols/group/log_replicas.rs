@@ -11,25 +11,26 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 
 impl GroupProtocol {
-    /// The replicas that hold a log and no state.
+    /// Returns the log replicas, which hold a log but no state.
     #[must_use]
     pub fn log_only(&self) -> ReplicaSet {
         masked(self.log_replicas, self.replicas)
     }
 }
 
-/// Those of so many replicas that a bit mask names.
+/// Returns the replicas in a bit mask, among the first `replicas` ids.
 pub(crate) fn masked(mask: u8, replicas: u8) -> ReplicaSet {
     (0..replicas).filter(|id| mask & 1 << id != 0).map(ReplicaId).collect()
 }
 
-/// Whether a replica is a candidate in the term of a message.
+/// Returns whether a replica is a candidate in the message's term.
 pub(super) fn campaigns<C: Command>(machine: &Group<C>, message: &Message<C>) -> bool {
     machine.is_candidate() && machine.term() == message.term()
 }
 
-/// Whether a voter may come to refuse a request for its vote that it has answered before. Its log can grow under a rival
-/// who has won the term, and the refusal then makes the loser pull. That takes more than three replicas.
+/// Returns whether a voter may later refuse a vote request that it has already answered. A rival
+/// that has won the term can extend the voter's log, and the refusal then makes the losing
+/// candidate pull entries. This needs more than three replicas.
 pub(super) fn may_refuse_later(
     protocol: &GroupProtocol,
     message: &Message<Value>,
@@ -39,12 +40,15 @@ pub(super) fn may_refuse_later(
     has_rivals && matches!(message, Message::RequestVote { .. }) && message.term() == to.term()
 }
 
-/// What a message about pulling still means: it has an effect only within one candidacy. A candidate
-/// of a term never becomes one of it again. (Whether the log is a later one is for the candidate to
-/// judge: to forget what it ought to ignore would hide that it does not.)
+/// Classifies a message about pulling entries. Such a message has an effect only during one
+/// candidacy, and a replica is never a candidate twice in the same term.
+///
+/// A message is kept even if the sender's log is not more recent than the candidate's. The
+/// candidate must make that comparison itself, and dropping the message would hide a bug in it.
 pub(super) fn concerns<C: Command>(message: &Message<C>, to: &Group<C>) -> Concern {
     match message {
-        // Who has polled may campaign for it, now or when it polls again.
+        // A refusal can turn a pre-vote into a campaign, so it may act on the replica's current
+        // pre-vote or on a later one.
         Message::Refused { .. } if to.polls() > 0 => Concern::Acts,
         Message::Refused { .. } | Message::Pulled { .. } => {
             Concern::acts_or_spent(campaigns(to, message))
@@ -68,7 +72,8 @@ pub(super) fn concerns<C: Command>(message: &Message<C>, to: &Group<C>) -> Conce
     }
 }
 
-/// Whether a log replica that is asked to read refuses.
+/// Returns whether a node refuses both kinds of read if it is a log replica. Always true for a
+/// storage replica.
 fn shows_nothing(node: &Node<GroupProtocol>) -> bool {
     let asks = |request| {
         let (mut machine, mut effects) = (node.machine.clone(), Effects::new());
@@ -78,7 +83,7 @@ fn shows_nothing(node: &Node<GroupProtocol>) -> bool {
     !node.machine.is_log_replica() || asks(Request::Read) && asks(Request::ReadEventual)
 }
 
-/// What must hold where a replica holds a log only.
+/// Returns the properties of models with log replicas.
 pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
     vec![
         always("PULL-1", |_, it| unbroken(it, |name| name.starts_with("PULL-1"))),

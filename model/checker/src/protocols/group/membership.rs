@@ -11,19 +11,20 @@ use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 
-/// Requests to change the group are numbered from here.
+/// The first request id for membership changes.
 const FIRST_CHANGE: u64 = 400;
 
-/// Who takes part at first, and what changes.
+/// The initial members of a group, and the planned changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Members {
-    /// So many of the replicas start outside the group: those with the highest ids.
+    /// The number of replicas that are initially not members. These replicas have the highest ids.
     pub outside: u8,
-    /// The changes.
+    /// The planned changes.
     pub plan: &'static [Change],
-    /// Whether the next change is asked for only once a leader has those before in its log.
+    /// Whether each change is requested only from a leader that has all earlier changes in its log.
     pub in_order: bool,
-    /// How often clients ask for a change: a leader that is deposed may take one with it.
+    /// The maximum number of change requests. A change may need more than one, because it can be
+    /// lost when its leader is deposed.
     pub requests: u8,
 }
 
@@ -31,27 +32,29 @@ impl Members {
     /// No replica joins or leaves.
     pub const FIXED: Self = Self { outside: 0, plan: &[], in_order: true, requests: 0 };
 
-    /// Whether any replica joins or leaves.
+    /// Returns whether any replica may join or leave.
     #[must_use]
     pub fn may_change(&self) -> bool {
         self.requests > 0
     }
 
-    /// Whether a replica may be added again after its removal. Its leader then no longer knows what it has acknowledged.
+    /// Returns whether a replica may be added again after its removal. The leader has then
+    /// forgotten which entries the replica acknowledged.
     pub(super) fn may_return(&self, id: ReplicaId) -> bool {
         self.plan.contains(&Change::Add(id)) && self.plan.contains(&Change::Remove(id))
     }
 }
 
 impl GroupProtocol {
-    /// Who takes part at first.
+    /// Returns the initial voters.
     #[must_use]
     pub fn first_voters(&self) -> ReplicaSet {
         ReplicaSet::first(self.replicas - self.members.outside)
     }
 }
 
-/// The changes that clients may ask this leader for, but for those that it would only refuse.
+/// Returns the changes that clients may request from this node. Changes that the node would refuse
+/// are omitted.
 pub(super) fn requests(
     protocol: &GroupProtocol,
     ghost: &Ghost,
@@ -83,13 +86,13 @@ pub(super) fn requests(
     due.filter(is_taken).map(|change| (id, Request::Change(*change))).collect()
 }
 
-/// Whether a commit quorum of this configuration durably holds everything that is committed.
+/// Returns whether a commit quorum of this configuration durably holds every committed entry.
 fn holds_committed(it: &Snapshot<'_, GroupProtocol>, members: Membership) -> bool {
     let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
     invariant::committed_are_durable(&it.ghost.committed, members.voters, log)
 }
 
-/// The leader of the latest term that any replica knows.
+/// Returns the leader of the highest term that any replica has reached, if there is one.
 pub(super) fn current_leader<'a>(
     it: &'a Snapshot<'_, GroupProtocol>,
 ) -> Option<&'a Node<GroupProtocol>> {
@@ -99,7 +102,8 @@ pub(super) fn current_leader<'a>(
     it.nodes.iter().find(leads).copied()
 }
 
-/// `MEMBER-3`: a replica that is outside this configuration, and lacks it, cannot win an election.
+/// Checks `MEMBER-3`: a replica that has been removed from the configuration of `ours`, and lacks
+/// the entry that removed it, cannot win an election. `ours` must ignore its vote request entirely.
 fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
     let removed = !ours.voters().contains(theirs.id) && theirs.machine.may_campaign();
     let lacks = theirs.machine.members_index() < ours.members_index();
@@ -114,8 +118,8 @@ fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
     after == *ours && effects.as_slice().is_empty()
 }
 
-/// `MEMBER-5`: removing the learner ends its add at once, with no help from any other replica, and
-/// leaves the voters as they are.
+/// Checks `MEMBER-5`: removing the learner cancels its addition at once, without help from any
+/// other replica, and leaves the voters unchanged.
 fn can_cancel_its_add(leader: &Group<Value>) -> bool {
     let Some(learner) = leader.learner() else { return true };
     if leader.gives_way_to().is_some() {
@@ -131,7 +135,8 @@ fn can_cancel_its_add(leader: &Group<Value>) -> bool {
         && after.members() == leader.members()
 }
 
-/// What must hold while replicas come and go, instead of what speaks of fixed voters.
+/// Returns the properties of models with membership changes. They replace the properties that
+/// assume a fixed set of voters.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let mut properties: Vec<Property<GroupProtocol>> = vec![
         always("MEMBER-1", |_, it| unbroken(it, |name| name.starts_with("MEMBER-1"))),
@@ -206,7 +211,8 @@ pub(super) const CHANGES_COMPETE: Purpose<GroupProtocol> =
         })
     });
 
-/// A leader has appended a removal, and no replica holds it any more. No later leader can have replaced the entry.
+/// A leader has appended a removal, but no replica holds the entry any more. All replicas are still
+/// in the first term, so the entry was lost in a crash and not replaced by a later leader.
 pub(super) const CHANGE_IS_LOST: Purpose<GroupProtocol> =
     ("a crash lost a configuration", |_, it| {
         let lacks_it = |group: &Group<Value>| {
@@ -233,8 +239,8 @@ pub(super) const TRANSFER_SPANS_A_CHANGE: Purpose<GroupProtocol> =
         groups.any(|it| it.gives_way_to().is_some() && it.members_index() > it.commit())
     });
 
-/// A leader that has committed in its own term transfers its leadership before any change is requested.
-/// Only the transfer keeps it from accepting one.
+/// A leader that has committed in its own term is transferring its leadership, and no change has
+/// been requested yet. The transfer is then the only reason for it to refuse a change.
 pub(super) const CHANGE_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
     ("only a transfer holds a change back", |_, it| {
         let is_ready = |it: &Group<Value>| it.log().term_at(it.commit()) == Some(it.term());
@@ -252,8 +258,8 @@ pub(super) const PROMOTION_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
         })
     });
 
-/// A leader has committed in its own term, and every member of its configuration has applied all that
-/// it holds.
+/// Returns whether a leader has committed in its own term, and every member of its configuration
+/// has applied its whole log.
 pub(crate) fn is_settled(nodes: &[&Node<GroupProtocol>]) -> bool {
     nodes.iter().any(|leader| {
         let machine = &leader.machine;
@@ -268,7 +274,8 @@ pub(crate) fn is_settled(nodes: &[&Node<GroupProtocol>]) -> bool {
     })
 }
 
-/// A configuration is in a log, and each of its members has applied that log.
+/// Returns whether some replica's log contains a new configuration, and every member of that
+/// configuration has applied the whole of that log.
 pub(crate) fn is_changed(nodes: &[&Node<GroupProtocol>]) -> bool {
     nodes.iter().any(|node| {
         let machine = &node.machine;
@@ -281,12 +288,12 @@ pub(crate) fn is_changed(nodes: &[&Node<GroupProtocol>]) -> bool {
     })
 }
 
-/// The event of having asked for a change.
+/// Returns the events that record a request for a membership change.
 pub(super) fn invoked() -> Vec<Event> {
     vec![Event::AskedToChange]
 }
 
-/// A change in few words.
+/// Briefly describes a membership change, for diagrams.
 pub(crate) fn describe_change(change: Change) -> String {
     match change {
         Change::Add(id) => format!("operator: add replica {}", id.0),
@@ -295,7 +302,7 @@ pub(crate) fn describe_change(change: Change) -> String {
     }
 }
 
-/// A configuration in few words.
+/// Briefly describes a configuration, for diagrams.
 pub(super) fn describe_members(members: Membership) -> String {
     let voters: Vec<String> = members.voters.iter().map(|it| it.0.to_string()).collect();
     format!("{{{}}}", voters.join(","))

@@ -37,83 +37,84 @@ use ringleader_core::group::{
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
 
-/// Requests to read are numbered from here, those to write from 1.
+/// The first request id for reads. The ids of writes start at 1.
 const FIRST_READ: u64 = 100;
-/// Who leads at first, where links are cut.
+/// The first leader in the models that cut links.
 const FIRST_LEADER: ReplicaId = ReplicaId(0);
 
-/// The replication group within bounds.
+/// A bounded model of one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupProtocol {
-    /// How many replicas.
+    /// The number of replicas.
     pub replicas: u8,
     /// The last term in which a replica may campaign.
     pub terms: u64,
-    /// How many commands clients may ask for.
+    /// The maximum number of commands that clients submit.
     pub commands: u8,
-    /// How many commands one request may carry.
+    /// The maximum number of commands in one request.
     pub commands_together: u8,
-    /// How many reads. The history is kept only if there are any.
+    /// The maximum number of reads. The client history is recorded only if this is not zero.
     pub reads: u8,
-    /// Whether leaders' heartbeat timers fire. Safety needs none: nothing is ever lost for good.
+    /// Whether the heartbeat timers of leaders fire. Safety checks need no heartbeats, because the
+    /// modeled network never loses a message permanently.
     pub heartbeats: bool,
-    /// What a new leader does first.
+    /// The first action of a new leader.
     pub at_election: AtElection,
-    /// When followers learn that the commit index moved.
+    /// The policy for telling followers that the commit index has advanced.
     pub announce_commit: AnnounceCommit,
-    /// Most entries in one append.
+    /// The maximum number of entries in one append.
     pub append_entries_max: u64,
-    /// Whether an append may arrive cut after any of its entries, or with none: what every limit on
-    /// entries or bytes would make of it, at once.
+    /// Whether any prefix of an append's entries, including the empty prefix, may arrive in its
+    /// place. This covers every possible limit on entries or bytes in a single model.
     pub cut_anywhere: bool,
-    /// Most entries on their way to one peer. With 1 a leader sends nothing new to a peer before
-    /// it acknowledged: no pipelining.
+    /// The maximum number of entries in flight to one peer. A value of 1 turns off pipelining: the
+    /// leader waits for the peer's acknowledgment before it sends anything new.
     pub inflight_entries_max: u64,
-    /// Who takes part at first, and what changes.
+    /// The initial members, and the planned membership changes.
     pub members: Members,
-    /// Where logs may begin.
+    /// The policy for trimming the start of the log.
     pub trim: Trim,
-    /// What a world about time adds.
+    /// The settings for models with clocks.
     pub time: Timed,
-    /// Which replicas hold a log and no state, as a bit mask: those with the highest ids, unless
-    /// members change.
+    /// The log replicas, which hold a log but no state, as a bit mask. They must have the highest
+    /// ids, unless membership changes.
     pub log_replicas: u8,
-    /// Which replicas may lose their disks, as a bit mask.
+    /// The replicas that may lose their disks, as a bit mask.
     pub mortal: u8,
-    /// What becomes of them then.
+    /// The fate of a replica after it has lost its disk.
     pub after_loss: AfterLoss,
-    /// How often clients send a command again, or end their sessions.
+    /// The maximum number of times that clients resend a command or end their sessions.
     pub retries: u8,
-    /// Whether one client makes all requests.
+    /// Whether the requests come from a single client or from unrelated clients.
     pub clients: Clients,
-    /// Whether [`Message::NewerTerm`] is an implicit message, delivered by the step *hear*. Off only where
-    /// nothing is collected.
+    /// Whether [`Message::NewerTerm`] is an implicit message, delivered by the step *hear*. False
+    /// only in worlds that do not garbage-collect obsolete messages.
     pub hearsay: bool,
 }
 
-/// What a node's host keeps for its machine.
+/// The state that a node's host keeps outside the Raft machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Host {
-    /// Writes that end when their entry is applied.
+    /// The pending writes, each of which completes when its entry is applied.
     writes: Vec<(RequestId, LogIndex)>,
     /// Reads that wait for an index to be applied.
     reads: Vec<(RequestId, LogIndex)>,
     /// The last entry applied.
     applied: LogIndex,
-    /// What the state machine holds, where logs do not hold everything.
+    /// The state machine's storage, which is modeled only where logs may be incomplete.
     storage: snapshots::Storage,
     snapshot_transfer: repair::SnapshotTransfer,
 }
 
-/// What a step tells the world.
+/// An event that a step reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A client did something, or was answered.
+    /// A client invoked an operation or received its response.
     Client(Moment),
     /// A write was answered.
     Answered(Value),
-    /// A replica came to know that entries are committed: those of its log, which begins after
-    /// this one.
+    /// A replica learned that these entries of its log are committed. The first entry follows the
+    /// given index.
     Committed(LogIndex, Vec<invariant::Committed<Value>>),
     /// A client asked for a command.
     AskedToWrite,
@@ -127,67 +128,69 @@ pub enum Event {
     Peeked {
         /// The value returned.
         value: Option<Value>,
-        /// By the leader, as far as it knows.
+        /// Whether the replica that answered believed itself to be the leader.
         leads: bool,
     },
-    /// A host asked for another leader.
+    /// A host requested a leadership transfer.
     AskedToTransfer,
-    /// A client sent a command again, or its session was to end.
+    /// A client resent a command, or the expiry of its session was requested.
     AskedAgain {
-        /// Whether it was the end.
+        /// Whether the request was to expire the session.
         expire: bool,
     },
-    /// A leader ended a request without the state machine.
+    /// A leader answered a request itself, without involving the state machine.
     Ended(RequestId, Answer),
 }
 
-/// What the world remembers.
+/// The ghost state: the history that the properties need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// What was ever taken for committed, by index.
+    /// Every entry that any replica has ever considered committed, by index.
     pub committed: Vec<invariant::Committed<Value>>,
-    /// Commands asked for so far; command `k` is the `k`-th.
+    /// The number of commands requested so far. The `k`-th command has the value `k`.
     pub commands: u8,
-    /// Reads asked for so far.
+    /// The number of reads requested so far.
     pub reads: u8,
-    /// Changes asked for so far.
+    /// The number of membership changes requested so far.
     pub changes: u8,
-    /// Commands sent again so far.
+    /// The number of retries so far, including requests to end the sessions.
     pub retries: u8,
-    /// How many of those were to end the sessions.
+    /// The number of `retries` that were requests to end the sessions.
     pub ends: u8,
-    /// A write was answered that no leader had committed.
+    /// Whether a write was acknowledged although no leader had committed it.
     pub answered_uncommitted: bool,
-    /// Eventual reads asked for so far.
+    /// The number of eventual reads requested so far.
     pub peeks: u8,
-    /// Transfers asked for so far.
+    /// The number of leadership transfers requested so far.
     pub transfers: u8,
-    /// An eventual read returned a value that no leader had committed.
+    /// Whether an eventual read returned a value that no leader had committed.
     pub peeked_uncommitted: bool,
-    /// An eventual read returned something at a replica that does not lead.
+    /// Whether an eventual read returned a value at a replica other than a leader.
     pub peeked_at_a_follower: bool,
-    /// What clients saw.
+    /// The history of the clients' operations.
     pub history: History,
-    /// What the one client saw, where there is one.
+    /// The client's observations, in models with a single client.
     pub seen: Seen,
 }
 
-/// What is worked out once about a replica.
+/// Derived facts about a replica, computed once per node state.
 #[derive(Debug)]
 pub struct View<C = Value> {
     /// The log in memory, with every payload.
     log: Log<C>,
-    /// The machine after a crash now.
+    /// The machine as it would recover from a crash in this state.
     recovered: Group<C>,
 }
 
 impl<C: relevance::Command> View<C> {
-    /// Of a replica with this log in memory, of which a crash now would leave that.
+    /// Creates a view from a replica's log in memory and the machine that it would recover after a
+    /// crash.
     pub(crate) fn new(log: Log<C>, recovered: Group<C>) -> Self {
         Self { log, recovered }
     }
 
-    /// The term that this replica will never go below, if it may crash.
+    /// Returns the lowest term that this replica can ever have again, allowing for a crash if
+    /// `may_crash` is true.
     pub(crate) fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
         if may_crash { machine.term().min(self.recovered.term()) } else { machine.term() }
     }
@@ -221,8 +224,8 @@ impl Protocol for GroupProtocol {
         (0..self.replicas).find(|&id| !storage.contains(ReplicaId(id))).unwrap_or(self.replicas)
     }
 
-    /// Replicas are interchangeable if the bounds give them the same part. A configuration holds all of such a set or
-    /// none of it, so messages and histories need no renaming.
+    /// Groups the replicas to which the bounds give the same role. A Raft configuration contains
+    /// either all replicas of such a set or none, so messages and histories need no renaming.
     fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
         let is_named = |id: ReplicaId| {
             let changes = |it: &Change| matches!(*it, Change::Add(its) | Change::AddLog(its) | Change::Remove(its) if its == id);
@@ -312,9 +315,9 @@ impl Protocol for GroupProtocol {
         if let Err(broken) = invariant::replica_is_sound(after) {
             out.violate(broken);
         }
-        // Against the disk itself, not against what the machine believes of it.
+        // Check against the actual disk, not against the machine's record of what is durable.
         let applied = after.applying();
-        // While a snapshot is installed the log begins beyond the state.
+        // While a snapshot is being installed, the log starts after the last applied entry.
         let has_state = !after.is_installing() && !after.is_log_replica();
         if has_state && node.disk.log.term_at(applied) != after.log().term_at(applied) {
             out.violate("APPLY-1: what is applied is on the disk");
@@ -327,7 +330,7 @@ impl Protocol for GroupProtocol {
             let entries = (1..=after.commit().0).filter_map(|index| log.entry(LogIndex(index)));
             let in_term = after.term();
             let committed = entries.map(|entry| invariant::Committed { entry, in_term }).collect();
-            // Before what follows from it: an answer comes after the commit that allows it.
+            // Insert the event first, so that the commit precedes any response that depends on it.
             out.events.insert(0, Event::Committed(log.start().index, committed));
         }
         let common = before.log().last().min(after.log().last());
@@ -403,7 +406,7 @@ impl Protocol for GroupProtocol {
                 let committed = ghost.committed.iter().any(|it| it.entry.payload == command);
                 ghost.answered_uncommitted |= !committed;
             }
-            // The history keeps such an operation open: it may have happened, or not.
+            // The operation stays open in the history, because it may or may not have taken effect.
             Event::Ended(..) => {}
         }
     }
@@ -465,9 +468,9 @@ impl Protocol for GroupProtocol {
         Outline::of(self, node, view)
     }
 
-    /// Each rule forgets what the receiver will ignore in this state and in every later one, a
-    /// crash included: terms and votes never go back once they are durable, and `matched` never
-    /// does within a term.
+    /// Classifies a message as obsolete only if its receiver would ignore it in this state and in
+    /// every later state, even after a crash. The rules rely on two facts: durable terms and votes
+    /// never regress, and `matched` never decreases within a term.
     fn concerns(
         &self,
         from: ReplicaId,
@@ -499,7 +502,8 @@ impl Protocol for GroupProtocol {
         to: ReplicaId,
         may_crash: bool,
     ) -> bool {
-        // A rejection is spent by its sender's later term, which that may forget.
+        // A rejection normally becomes obsolete when its sender reaches a later term, but a sender
+        // that can lose its disk may forget that term.
         matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
             || self.members.may_return(to) && from.machine.is_leader()
             || relevance::sender((&from.machine, view), message, to, may_crash)
@@ -543,8 +547,10 @@ impl Protocol for GroupProtocol {
         self.time.clocks
     }
 
-    /// A follower's clock only ends what it promised, and a promise only makes it ignore what the
-    /// network may lose anyway: ending it sooner adds to what may happen.
+    /// Lets only leaders have slow clocks, unless `every_rate` is set. A follower's clock only
+    /// decides when its lease promise expires, and the promise only makes the follower ignore
+    /// messages that the network may lose anyway. A fast follower clock therefore allows every
+    /// behavior that a slow one does.
     fn may_be_slow(&self, node: &Node<Self>) -> bool {
         self.time.every_rate || node.machine.is_leader()
     }
@@ -553,7 +559,8 @@ impl Protocol for GroupProtocol {
         !self.time.every_rate
     }
 
-    /// Only who may be reading alone is worth a pause.
+    /// Allows a pause only for a leader that holds a lease, because only such a leader answers
+    /// reads locally.
     fn may_pause(&self, node: &Node<Self>) -> bool {
         node.machine.holds_lease(node.now())
     }
@@ -562,9 +569,10 @@ impl Protocol for GroupProtocol {
         self.time.cuts
     }
 
-    /// While all is well with the first leader: links to followers between its first entry and its
-    /// first heartbeat, links to itself at any time. In a larger group only those among the leader and
-    /// two followers: every kind of link is among them.
+    /// Allows a cut only while this node regards the first leader as its leader. A link to a
+    /// follower may be cut between the leader's first entry and its first heartbeat, and a link to
+    /// the leader at any time. In a larger group, only the links among the leader and two followers
+    /// are cut, since they include every kind of link.
     fn may_cut(&self, node: &Node<Self>, from: ReplicaSet) -> bool {
         let machine = &node.machine;
         let early = machine.is_leader() || machine.commit() == LogIndex::ZERO;
@@ -608,8 +616,9 @@ impl Protocol for GroupProtocol {
         true
     }
 
-    /// Stands for [`Message::NewerTerm`], whose only effect is that its receiver learns of a
-    /// durable term. More than the protocol does: it may be learned without having asked.
+    /// Returns the implicit form of [`Message::NewerTerm`], whose only effect is to tell its
+    /// receiver of a durable term. This over-approximates the protocol, because a replica may learn
+    /// the term without first sending a message.
     fn hearsay(&self, from: &Node<Self>) -> Option<Message<Value>> {
         Some(Message::NewerTerm { term: from.disk.term }).filter(|it| self.is_hearsay(it))
     }
@@ -657,7 +666,7 @@ impl Protocol for GroupProtocol {
     }
 
     fn marks(&self) -> &'static [&'static str] {
-        // The last needs a log replica.
+        // The last mark is reachable only with a log replica.
         &MARKS[..MARKS.len() - usize::from(self.log_replicas == 0)]
     }
 
@@ -695,7 +704,8 @@ impl Protocol for GroupProtocol {
     }
 }
 
-/// Sends every beginning of each append beside it; the network loses those that it likes.
+/// Adds a copy of each append for every prefix of its entries. The network may then deliver any of
+/// the copies.
 fn add_prefixes(sends: &mut Vec<(ReplicaId, Message<Value>)>) {
     for (to, mut message) in sends.clone() {
         while let Message::Append { entries, .. } = &mut message
@@ -709,7 +719,8 @@ fn add_prefixes(sends: &mut Vec<(ReplicaId, Message<Value>)>) {
     }
 }
 
-/// Applies what is committed: answers the writes among it, and the reads that waited for it.
+/// Applies the committed entries up to `upto`, and answers the writes and reads that were waiting
+/// for them.
 fn apply(
     protocol: &GroupProtocol,
     node: &mut Node<GroupProtocol>,
@@ -764,7 +775,8 @@ fn holds(log: &Log<Value>, end: LogEnd) -> bool {
     log.term_at(end.index) == Some(end.term)
 }
 
-/// The entries after `prev` up to `last`, if the disk of a node holds both.
+/// Returns the entries after `prev` up to `last`, or `None` unless the node's log contains both
+/// `prev` and `last`.
 fn stored(
     node: &Node<GroupProtocol>,
     prev: LogEnd,

@@ -13,17 +13,18 @@ use ringleader_core::quorum::ReplicaSet;
 
 const EVERYTHING_APPLIED: &str = "every command is committed and applied everywhere";
 
-/// What the properties of every group need of a replica.
+/// The state projection of a replica: the part that the properties common to all Raft models need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Outline {
-    /// The term that it leads.
+    /// The replica's term, if it is a leader.
     pub(super) leads: Option<Term>,
-    /// Its log in memory, with every payload.
+    /// The replica's log in memory, with every payload.
     log: Log<Value>,
-    /// Its log on disk.
+    /// The replica's log on disk.
     durable: Log<Value>,
     commit: LogIndex,
-    /// Whether it has applied as many entries as there are commands, or never applies any.
+    /// Whether the replica has applied at least as many entries as the model has commands. Always
+    /// true for a log replica.
     has_applied_all: bool,
     violation: Option<&'static str>,
 }
@@ -42,7 +43,7 @@ impl Outline {
     }
 }
 
-/// The properties of a group with these options.
+/// Returns the properties of a Raft model with these options.
 pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let mut properties = of_every_group();
     if protocol.members.may_change() {
@@ -58,7 +59,8 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     }
     if protocol.after_loss == AfterLoss::Repaired {
         properties.extend(repair::properties());
-        // No log is trimmed here, but one begins with a snapshot.
+        // These models trim no log, but a repaired replica's log starts with a snapshot, so some
+        // snapshot properties apply.
         let of_states = ["SNAPSHOT-1", "SNAPSHOT-2", "SNAPSHOT-4"];
         properties.extend(
             snapshots::properties(protocol).into_iter().filter(|it| of_states.contains(&it.name)),
@@ -92,7 +94,7 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     }
     properties.extend(leases::properties(protocol));
     if protocol.time.in_turn {
-        // No leader remains to announce the last commit.
+        // With a fixed order of leaders, no leader is left to announce the last commit.
         properties.retain(|it| it.name != EVERYTHING_APPLIED);
     }
     properties
@@ -139,12 +141,12 @@ fn of_every_group() -> Vec<Property<GroupProtocol>> {
     ]
 }
 
-/// The first invariant that broke on each node.
+/// Returns the first invariant that each node violated, if any.
 fn broken<'a>(it: &'a Outlines<'_, GroupProtocol>) -> impl Iterator<Item = &'static str> + 'a {
     it.nodes.iter().filter_map(|node| node.violation)
 }
 
-/// Whether no node broke an invariant whose name is meant.
+/// Returns whether no node has violated an invariant whose name satisfies `is_meant`.
 pub(super) fn unbroken(it: &Snapshot<'_, GroupProtocol>, is_meant: impl Fn(&str) -> bool) -> bool {
     !it.nodes.iter().filter_map(|node| node.violation).any(is_meant)
 }

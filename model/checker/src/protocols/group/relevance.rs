@@ -1,8 +1,9 @@
 //! Decides whether a message in flight can still affect its receiver or its sender. An obsolete one is
 //! dropped, which reduces the state space.
 //!
-//! [`Concern::Acts`] is always a safe answer, and the one to give for a new message. Any other answer can hide states, so
-//! each check delivers dropped messages again on random runs, and is undecided if one of them still has an effect.
+//! [`Concern::Acts`] is always a safe answer, so use it for any new kind of message. Every other
+//! answer could hide states if it were wrong. As a safeguard, each check redelivers dropped
+//! messages on random runs, and reports *undecided* if one of them still has an effect.
 
 use super::{View, log_replicas, snapshots};
 use crate::world::protocol::Concern;
@@ -12,24 +13,25 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use std::fmt::Debug;
 use std::hash::Hash;
 
-/// The receiver of a message, with commands of any kind.
+/// The receiver of a message. `C` is the type of the group's commands.
 pub(crate) struct To<'a, C> {
     pub(crate) machine: &'a Group<C>,
     pub(crate) disk: &'a Durable<C>,
     pub(crate) view: &'a View<C>,
-    /// Whether it makes a difference that a follower knows its leader.
+    /// Whether the model's behavior depends on a follower knowing its leader's id.
     pub(crate) minds_leader: bool,
-    /// Whether what a log holds for good may still be replaced within a term: by a candidate that pulls.
+    /// Whether durable log entries may be replaced within a term, which happens when a candidate
+    /// pulls entries.
     pub(crate) may_pull: bool,
 }
 
-/// Commands that a group can be explored with.
+/// The traits that a command type needs for a group to be explored with it.
 pub trait Command: Clone + Debug + Eq + Ord + Hash {}
 impl<C: Clone + Debug + Eq + Ord + Hash> Command for C {}
 
-/// Each rule forgets what the receiver will ignore in this state and in every later one, a crash
-/// included: terms and votes never go back once they are durable, and `matched` never does within a
-/// term.
+/// Classifies a message by its effect on the receiver. A message is obsolete only if the receiver
+/// would ignore it in this state and in every later state, even after a crash. The rules rely on
+/// two facts: durable terms and votes never regress, and `matched` never decreases within a term.
 pub(crate) fn receiver<C: Command>(
     from: ReplicaId,
     message: &Message<C>,
@@ -40,17 +42,20 @@ pub(crate) fn receiver<C: Command>(
     let lasting = view.lasting_term(machine, may_crash);
     let term = message.term();
     if term != lasting {
-        // A crash may take the receiver back below the message's term, or it is not there yet.
+        // A message from an earlier term is obsolete. One from a later term may still act, because
+        // the receiver has not reached that term yet or may fall below it in a crash.
         return Concern::acts_or_spent(term > lasting);
     }
     match message {
         Message::RequestVote { .. } => {
-            // Of its two lives, now and after a crash, those that are in the message's term.
+            // Consider the receiver both as it is and as it would be after a crash, but only where
+            // it is in the message's term.
             let lives = [Some(machine), may_crash.then_some(&view.recovered)];
             let mut lives = lives.into_iter().flatten().filter(|life| life.term() == term);
             let takes_notice = |life: &Group<C>| {
                 let answered = life.vote() == Some(from);
-                // That a vote is given once is for the machine to say.
+                // Ask the machine whether it ignores a second request. Assuming so would hide a bug
+                // that lets it vote twice.
                 let voted = life.vote().is_some() && ignores(life, from, message);
                 !answered && !voted
             };
@@ -69,15 +74,15 @@ pub(crate) fn receiver<C: Command>(
             let may_go_back = machine.progress(from).is_some_and(|peer| peer.matched < *prev);
             if may_go_back { Concern::Teaches } else { Concern::Spent }
         }
-        // Between rounds nothing is awaited. That a later round will not count it is for the
-        // machine to say, not for us to assume.
+        // Keep the message between rounds, although no confirmation is awaited then. Dropping it
+        // would hide a bug that counts it toward a later round.
         Message::Confirmed { round, .. } => {
             let between_rounds = machine.is_leader() && !machine.has_open_round();
             Concern::acts_or_spent(between_rounds || machine.awaits_confirmation(from, *round))
         }
         Message::Confirm { .. } => Concern::acts_or_answers(may_crash || !follows(to, from)),
-        // A poll that is over may still be counted for a later one: that it is not is for the
-        // machine to say.
+        // Keep the message after its pre-vote has ended. Dropping it would hide a bug that counts
+        // it toward a later pre-vote.
         Message::PreVote { poll, .. } => {
             Concern::acts_or_spent(!machine.is_asking() || machine.awaits_agreement(from, *poll))
         }
@@ -93,7 +98,7 @@ pub(crate) fn receiver<C: Command>(
     }
 }
 
-/// Whether the sender may still need what comes of its message.
+/// Returns whether the sender may still need the response to its message.
 pub(crate) fn sender<C: Command>(
     (machine, view): (&Group<C>, &View<C>),
     message: &Message<C>,
@@ -106,9 +111,10 @@ pub(crate) fn sender<C: Command>(
         Message::SnapshotPart { mark, .. } => lacks(mark.end.index),
         Message::Confirm { round, .. } => machine.awaits_confirmation(to, *round),
         Message::RequestPreVote { poll, .. } => machine.awaits_agreement(to, *poll),
-        // A question of a candidate that may be none any more.
+        // The sender needs the entries only while it is still a candidate in that term.
         Message::Pull { .. } => log_replicas::campaigns(machine, message),
-        // Who objected and went on to a later term takes nothing more from that leader.
+        // Once the sender of a rejection has moved to a later term for good, it accepts nothing
+        // more from that leader.
         Message::Rejected { term, .. } => view.lasting_term(machine, may_crash) <= *term,
         Message::RequestVote { .. }
         | Message::Vote { .. }
@@ -125,13 +131,14 @@ pub(crate) fn sender<C: Command>(
     }
 }
 
-/// Whether `peer` answers a heartbeat of `leader` with its later term: both machines are asked.
+/// Returns whether `peer` would answer a heartbeat from `leader` with its later term. Finds out by
+/// stepping copies of both machines.
 pub(super) fn heartbeat_meets_a_later_term<C: Command>(leader: &Group<C>, peer: &Group<C>) -> bool {
     let said = |machine: &Group<C>, input, receiver| -> Vec<Message<C>> {
         let mut effects = Effects::new();
         machine.clone().step(Tick(0), input, &mut effects);
         let sent = |effect: Effect<Group<C>>| {
-            // What entries the host would add does not matter to a later term.
+            // Omit the entries that the host would add. A peer in a later term ignores them.
             if let Effect::Ask(Ask::SendRange { to, term, prev, commit, .. }) = effect {
                 let entries = Vec::new();
                 return (to == receiver).then_some(Message::Append { term, prev, entries, commit });
@@ -147,14 +154,14 @@ pub(super) fn heartbeat_meets_a_later_term<C: Command>(leader: &Group<C>, peer: 
     })
 }
 
-/// Whether a machine takes no notice of a message.
+/// Returns whether a message would neither change a machine nor cause any effect.
 fn ignores<C: Command>(machine: &Group<C>, from: ReplicaId, message: &Message<C>) -> bool {
     let (mut after, mut effects) = (machine.clone(), Effects::new());
     after.step(Tick(0), Input::Receive { from, message: message.clone() }, &mut effects);
     after == *machine && effects.as_slice().is_empty()
 }
 
-/// Whether a message changes a machine.
+/// Returns whether a message would change a machine's state.
 pub(super) fn is_changed_by<C: Command>(
     machine: &Group<C>,
     from: ReplicaId,
@@ -165,16 +172,17 @@ pub(super) fn is_changed_by<C: Command>(
     after != *machine
 }
 
-/// Whether a leader of the receiver's term has nothing to tell it but what it says: the receiver follows
-/// it, and knows its name if that matters.
+/// Returns whether the receiver already follows `from`, so that merely hearing from that leader
+/// would not change it. If the leader's id does not matter in this model, it is enough that the
+/// receiver is not a candidate and is not holding a pre-vote.
 fn follows<C: Command>(to: &To<'_, C>, from: ReplicaId) -> bool {
     let follows_somebody = || !to.machine.is_candidate() && !to.machine.is_asking();
     to.machine.leader() == Some(from) || !to.minds_leader && follows_somebody()
 }
 
-/// An append of the receiver's own term is spent when the receiver holds its entries for good,
-/// knows its commit index for good, and its leader knows that they are held: in one term a log
-/// only grows, and so does `matched`.
+/// Classifies an append of the receiver's own term. The append is obsolete once the receiver
+/// permanently holds its entries and its commit index, and the leader knows that the entries are
+/// held. This is safe because neither a log nor `matched` shrinks within a term.
 fn append_concerns<C: Command>(
     from: ReplicaId,
     to: &To<'_, C>,
@@ -186,22 +194,25 @@ fn append_concerns<C: Command>(
     let term_held = |log: &Log<C>| log.term_at(verified);
     let on_disk = !may_crash || term_held(&to.disk.log) == Some(end_term);
     let held = on_disk && term_held(&to.view.log) == Some(end_term);
-    // The commit index is volatile. So is the leader's name: after a crash the append tells it again.
+    // The commit index and the leader's id are volatile, so after a crash the append would supply
+    // them again.
     let known_commit = if may_crash { LogIndex::ZERO } else { to.machine.commit() };
     let knows_leader = follows(to, from) && !(may_crash && to.minds_leader);
     let taught = commit.min(verified) <= known_commit && knows_leader;
-    // Its own gist: there is nothing to take away.
+    // An append of this form is already its own gist, and cannot be shortened.
     let is_shortest = entries.is_empty() && prev.index == commit;
     match (held, taught) {
         (true, true) => Concern::Answers,
-        // That a commit index beyond what it verified is not taken is for the machine to show.
+        // Keep the whole append if its commit index lies beyond the verified entries. Shortening it
+        // would hide a bug that accepts such a commit index.
         (true, false) if commit <= verified && !is_shortest && !to.may_pull => Concern::Teaches,
         (true | false, false) | (false, true) => Concern::Acts,
     }
 }
 
-/// What is left of a message that its receiver says [`Concern::Teaches`] of. Of an append whose entries
-/// are held for good that is the commit index: the shortest append says it as well.
+/// Returns the gist of a message that is classified as [`Concern::Teaches`]. If the receiver
+/// permanently holds an append's entries, only the commit index matters, so the gist is an empty
+/// append with that commit index.
 pub(crate) fn gist<C: Command>(message: &Message<C>, view: &View<C>) -> Option<Message<C>> {
     match message {
         Message::Append { term, commit, .. } => {
@@ -234,7 +245,8 @@ pub(crate) fn gist<C: Command>(message: &Message<C>, view: &View<C>) -> Option<M
     }
 }
 
-/// The index up to which a replica that accepts these entries holds the sender's log.
+/// Returns the index up to which a replica's log matches the sender's once it has accepted these
+/// entries.
 fn verified<C>(prev: LogEnd, entries: &[group::Entry<C>]) -> LogIndex {
     LogIndex(prev.index.0 + entries.len() as u64)
 }

@@ -1,7 +1,8 @@
 //! Hosts that repair a replica whose disk was wiped, by the rules of the core's `repair`.
 //!
-//! Real hosts use a separate connection. Here their two messages share the network with all others, and
-//! are marked by a term that has no leader.
+//! Real hosts use a separate connection for repairs. In the model, the request and the repair
+//! snapshot travel on the same network as Raft's messages, and are marked by term 0, which never
+//! has a leader.
 
 use super::{GroupProtocol, always, sometimes};
 use crate::world::history::Value;
@@ -15,31 +16,33 @@ use ringleader_core::quorum::ReplicaSet;
 const OF_HOSTS: Term = Term(0);
 const ASKS: Message<Value> = Message::Staged { term: OF_HOSTS, end: LogIndex::ZERO, parts: 0 };
 
-/// What becomes of a replica whose disk was wiped.
+/// The fate of a replica whose disk was wiped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AfterLoss {
-    /// It is silent for ever.
+    /// The replica never returns.
     Gone,
-    /// It asks its peers for a copy, and starts from that.
+    /// The replica asks its peers for a repair snapshot, and restarts from it.
     Repaired,
 }
 
-/// The replica for which a host is to copy its state, and the fence that the copy must pass.
+/// A pending request for a repair snapshot: the replica that asked, and the fence that the snapshot
+/// must pass.
 pub(super) type SnapshotTransfer = Option<(ReplicaId, Fence)>;
 
-/// A host whose disk was wiped asks all its peers.
+/// Sends a request for a repair snapshot to every peer of a replica whose disk was wiped.
 pub(super) fn ask(protocol: &GroupProtocol, id: ReplicaId, out: &mut Outbox<GroupProtocol>) {
     let peers = ReplicaSet::first(protocol.replicas).without(id);
     out.sends.extend(peers.iter().map(|peer| (peer, ASKS)));
 }
 
-/// Who gets which state, if this host has one to give.
+/// Returns the recipient and the mark of the repair snapshot that this host is ready to send, if
+/// any.
 pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMark)> {
     let (to, fence) = node.host.snapshot_transfer?;
     Some((to, node.machine.repair_mark(fence, node.host.applied)?))
 }
 
-/// Sends it, in one part.
+/// Sends the pending repair snapshot, in a single part.
 pub(super) fn donate(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
     let (to, mark) = offer(node).expect("there is something to give");
     let content = node.host.storage.commands().to_vec();
@@ -48,7 +51,7 @@ pub(super) fn donate(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProto
         .push((to, Message::SnapshotPart { term: OF_HOSTS, mark, part: 0, last: true, content }));
 }
 
-/// Takes a message of another host; false if it is none.
+/// Handles a repair message from another host. Returns false for any other message.
 pub(super) fn hear(
     protocol: &GroupProtocol,
     node: &mut Node<GroupProtocol>,
@@ -74,13 +77,14 @@ pub(super) fn hear(
     true
 }
 
-/// Whether a replica may yet come back with less than it knows now. Nothing that is said to it is spent.
+/// Returns whether a replica may still lose its disk and be repaired, and so forget some of what it
+/// knows. No message to such a replica is obsolete.
 pub(super) fn may_forget(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> bool {
     let is_mortal = protocol.mortal & 1 << node.id.0 != 0;
     protocol.after_loss == AfterLoss::Repaired && is_mortal && !node.host.storage.is_repaired()
 }
 
-/// What a message means to its receiver, where the usual rules do not hold.
+/// Classifies the messages that repairs exempt from the usual rules. Returns `None` for all others.
 pub(super) fn concerns(
     protocol: &GroupProtocol,
     message: &Message<Value>,
@@ -89,7 +93,7 @@ pub(super) fn concerns(
     (may_forget(protocol, to) || *message == ASKS).then_some(Concern::Acts)
 }
 
-/// A message of hosts in words.
+/// Describes a repair message, for diagrams. Returns `None` for any other message.
 pub(super) fn describe(message: &Message<Value>) -> Option<String> {
     if let Message::SnapshotPart { term: OF_HOSTS, mark, .. } = message {
         return Some(format!("a copy up to {}", super::describe::describe_end(&mark.end)));
@@ -97,7 +101,7 @@ pub(super) fn describe(message: &Message<Value>) -> Option<String> {
     (*message == ASKS).then(|| "asks for a copy".to_owned())
 }
 
-/// What must hold, and be shown, beside all that does without a repair.
+/// Returns the additional properties of models with repairs.
 pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
     vec![
         always("REPAIR-1", |protocol, it| {

@@ -1,7 +1,8 @@
-//! One client that reads from any replica, with a session token or without.
+//! Models of a single client that reads from any replica, with or without a session token.
 //!
-//! Its token is the index of the last entry that it wrote or saw. It asks for one thing at a time.
-//! Source: Terry et al. 1994, "Session Guarantees for Weakly Consistent Replicated Data", section 3.
+//! The token is the index of the last entry that the client wrote or read. The client makes one
+//! request at a time. Source: Terry et al. 1994, "Session Guarantees for Weakly Consistent
+//! Replicated Data", section 3.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
 use crate::world::history::Value;
@@ -9,26 +10,26 @@ use crate::world::protocol::Property;
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
 
-/// Who writes and makes eventual reads.
+/// The clients that make a model's writes and eventual reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Clients {
-    /// Each request has a client of its own.
+    /// Each request comes from a different client.
     Unrelated,
-    /// One client, which tells no replica what it has seen.
+    /// A single client, which sends no token.
     OneWithoutToken,
-    /// One client, which sends its token with each read.
+    /// A single client, which sends its token with each read.
     OneWithToken,
 }
 
-/// What the one client has seen.
+/// The observations of the single client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Seen {
     is_waiting: bool,
-    /// The entry of its last write that was answered.
+    /// The log index of the client's last acknowledged write.
     written: LogIndex,
-    /// The entry whose value it read last.
+    /// The log index of the value that the client read last.
     read: LogIndex,
-    /// The guarantees that were broken, in the order of [`properties`].
+    /// Whether each guarantee has been violated, in the order of [`properties`].
     broken: [bool; 3],
 }
 
@@ -38,7 +39,8 @@ impl Seen {
     }
 }
 
-/// Makes of what unrelated clients may ask what these clients may.
+/// Restricts the possible requests for a single client: it sends nothing while it waits for a
+/// response, and adds its token, if any, to each eventual read.
 pub(super) fn restrict(
     clients: Clients,
     seen: &Seen,
@@ -54,7 +56,7 @@ pub(super) fn restrict(
     }
 }
 
-/// Notes what the one client asked, and the answers that it got.
+/// Records the single client's requests and responses, and any guarantee that they violate.
 pub(super) fn remember(ghost: &mut Ghost, event: &Event) {
     let Ghost { committed, seen, .. } = ghost;
     let index_of = |value: Value| {
@@ -84,8 +86,9 @@ pub(super) fn remember(ghost: &mut Ghost, event: &Event) {
     }
 }
 
-/// The four guarantees. In one log, monotonic writes and writes-follow-reads say the same: a write
-/// comes after the token.
+/// Returns the properties for the four session guarantees. With a single log, monotonic writes and
+/// writes-follow-reads are the same property, `WRITE-ORDER`: each write comes after the client's
+/// token.
 pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
     vec![
         always("MONOTONIC-READS", |_, it| !it.ghost.seen.broken[0]),

@@ -1,7 +1,8 @@
 //! Client sessions in the Raft models: retried commands and expiring sessions.
 //!
-//! Two sessions are open from the start, one for odd commands and one for even ones. The core's session
-//! code decides what the committed entries do, and this module independently counts what they should do.
+//! Two sessions are open from the start, one for odd commands and one for even commands. The core's
+//! session code decides which committed entries are executed, and this module independently checks
+//! the result.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
 use crate::world::history::Value;
@@ -11,13 +12,13 @@ use ringleader_core::group::session::{Attempt, Judgement, SessionId, Sessions};
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
 
-/// Commands that are sent again are numbered from here.
+/// The first request id for retried commands.
 const FIRST_RETRY: u64 = 500;
 /// The command that ends both sessions.
 pub(super) const EXPIRE: Value = 200;
 
-/// The commands that a client may send again, to any leader, with the same number. And the end of
-/// the sessions.
+/// Returns the retries that clients may send to this node if it is a leader: any earlier command
+/// with its original number, and the command that ends the sessions.
 pub(super) fn requests(
     protocol: &GroupProtocol,
     ghost: &Ghost,
@@ -35,14 +36,14 @@ pub(super) fn requests(
     requests
 }
 
-/// The event of having asked for a command once more; nothing if it is the first time.
+/// Returns the event that records a retry, or `None` if the request is not a retry.
 pub(super) fn invoked(id: RequestId, request: &Request<Value>) -> Option<Vec<Event>> {
     let again = id.0 >= FIRST_RETRY;
     again.then(|| vec![Event::AskedAgain { expire: *request == Request::Write(EXPIRE) }])
 }
 
-/// What the state machine executes of the committed entries, in order; and how many attempts it
-/// answers *unknown*.
+/// Runs the committed entries through the session table. Returns the commands that are executed, in
+/// order, and the number of attempts that are answered with *unknown*.
 fn executed(ghost: &Ghost) -> (Vec<Value>, usize) {
     let mut sessions = Sessions::default();
     let ids: [SessionId; 2] = [sessions.open(LogIndex(0)), sessions.open(LogIndex(1))];
@@ -68,7 +69,7 @@ fn executed(ghost: &Ghost) -> (Vec<Value>, usize) {
     (executed, unknown)
 }
 
-/// What must hold where commands are sent again.
+/// Returns the properties of models with retried commands.
 pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
     vec![
         always("SESSION-1", |_, it| {

@@ -1,7 +1,8 @@
 //! Properties of a leader that sends a snapshot: `SNAPSHOT-5` to `SNAPSHOT-7` of the core.
 //!
-//! Two of them are about what an input would do. They step a copy of the leader with that input in
-//! every reachable state, whether or not the model's own bounds allow the input there.
+//! Two of these properties constrain the leader's reaction to an input. They are checked by
+//! stepping a copy of the leader with that input in every reachable state, even where the model's
+//! bounds would not allow the input.
 
 use super::{GroupProtocol, always, unbroken};
 use crate::world::history::Value;
@@ -29,7 +30,7 @@ pub(super) fn properties() -> [Property<GroupProtocol>; 3] {
     ]
 }
 
-/// `SNAPSHOT-6`: a step that trims the log leaves the entries that the learner needs next.
+/// Checks `SNAPSHOT-6`: a step that trims the log keeps the entries that the learner needs next.
 pub(super) fn watch((before, after): (&Replica, &Replica), out: &mut Outbox<GroupProtocol>) {
     let start = after.log().start().index;
     let learner = after.learner().and_then(|id| after.progress(id));
@@ -39,7 +40,8 @@ pub(super) fn watch((before, after): (&Replica, &Replica), out: &mut Outbox<Grou
     }
 }
 
-/// The state that an input leads to, and whether it sends a part of a snapshot to `peer`.
+/// Steps a copy of the leader with an input. Returns the new state, and whether the step sends a
+/// snapshot part to `peer`.
 fn step(leader: &Replica, input: Input<Replica>, peer: ReplicaId) -> (Replica, bool) {
     let (mut after, mut effects) = (leader.clone(), Effects::new());
     after.step(Tick(0), input, &mut effects);
@@ -52,7 +54,9 @@ fn staged(leader: &Replica, from: ReplicaId, end: LogIndex, parts: u32) -> Input
     Input::Receive { from, message: Message::Staged { term: leader.term(), end, parts } }
 }
 
-/// `SNAPSHOT-5`, for a snapshot that the log still continues. Any other has to be replaced.
+/// Checks `SNAPSHOT-5`: neither a stale acknowledgment nor a heartbeat makes the leader send a
+/// snapshot part again. A snapshot that ends before the start of the log is exempt, because it has
+/// to be replaced.
 fn repeats_no_part(leader: &Replica, peer: ReplicaId) -> bool {
     let Some(Flow::Snapshot { end, parts }) = leader.progress(peer).map(|it| it.flow) else {
         return true;
@@ -62,7 +66,8 @@ fn repeats_no_part(leader: &Replica, peer: ReplicaId) -> bool {
     end < leader.log().start().index || inputs.all(|input| !step(leader, input, peer).1)
 }
 
-/// `SNAPSHOT-7`: once the driver gives up, the log begins at the lowest checkpoint of a voter.
+/// Checks `SNAPSHOT-7`: once the driver gives up on the learner, the leader trims its log up to the
+/// lowest checkpoint of any voter.
 fn trims_after_giving_up(leader: &Replica, own: LogIndex) -> bool {
     let Some(learner) = leader.learner() else { return true };
     let others = leader.members().storage_voters().without(leader.id());

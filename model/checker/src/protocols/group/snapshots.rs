@@ -12,29 +12,31 @@ use ringleader_core::group::{
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::Quorum;
 
-/// A state: the commands that made it, in order.
+/// A state of the state machine, represented by the commands that produced it, in order.
 type Commands = Vec<Value>;
 
-/// The state of one replica. All of it stays empty where logs hold everything.
+/// The storage of one replica's state machine. It stays empty in models whose logs keep every
+/// entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Storage {
-    /// What is applied; a crash takes it back to what is stored.
+    /// The applied state in memory. A crash resets it to `stored`.
     applied: Commands,
-    /// What storage durably holds, and up to which entry.
+    /// The checkpoint: the index of the last entry that storage holds durably, and the state at
+    /// that index.
     stored: (LogIndex, Commands),
-    /// A snapshot that is being set aside, and whether all of it is there. Not durable.
+    /// A snapshot that is being received, and whether it is complete. It is not durable yet.
     staging: Option<(SnapshotMark, Commands, bool)>,
-    /// A snapshot that is set aside durably.
+    /// A snapshot that has been staged durably.
     staged: Option<(SnapshotMark, Commands)>,
-    /// The snapshot that is to take the state's place.
+    /// The snapshot that is about to replace the state.
     swap: Option<SnapshotMark>,
-    /// The disk was wiped.
+    /// Whether the disk has been wiped.
     wiped: bool,
-    /// It was, and holds a copy from a peer since.
+    /// Whether the replica has been repaired from a peer's snapshot after its disk was wiped.
     repaired: bool,
 }
 
-/// What a host does in its own time, by number.
+/// The first of the numbers that identify a host's background actions.
 const CHECKPOINT: u8 = 0;
 const FLUSH: u8 = 1;
 const SWAP: u8 = 2;
@@ -51,22 +53,22 @@ impl Storage {
         self.repaired
     }
 
-    /// The last entry that storage holds durably.
+    /// Returns the index of the last entry that storage holds durably.
     pub(super) fn checkpointed(&self) -> LogIndex {
         self.stored.0
     }
 
-    /// What is applied.
+    /// Returns the commands that have been applied.
     pub(super) fn commands(&self) -> &[Value] {
         &self.applied
     }
 
-    /// Holds nothing but a peer's state up to an entry, durably.
+    /// Replaces everything with a durable copy of a peer's state at the index `upto`.
     pub(super) fn restore(&mut self, upto: LogIndex, commands: &[Value]) {
         *self = Self { stored: (upto, commands.to_vec()), repaired: true, ..Self::default() };
     }
 
-    /// The same under other names.
+    /// Returns a copy with the replicas renamed, for symmetry reduction.
     pub(super) fn rename(&self, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Self {
         let mut renamed = self.clone();
         if let Some((mark, ..)) = &mut renamed.staging {
@@ -90,10 +92,10 @@ impl Storage {
     }
 }
 
-/// What a crash leaves of a host, and up to where its storage holds the state.
+/// Returns the host state that survives a crash, and the index of the storage's checkpoint.
 pub(super) fn after_crash(node: &Node<GroupProtocol>) -> (super::Host, LogIndex) {
     let Storage { stored, staged, repaired, .. } = node.host.storage.clone();
-    // What is set aside and not named by the log is of no use.
+    // A staged snapshot is useless unless the durable log starts where the snapshot ends.
     let begins = node.disk.log.start();
     let staged = staged.filter(|(mark, _)| mark.end == begins);
     let (checkpointed, commands) = stored.clone();
@@ -101,7 +103,7 @@ pub(super) fn after_crash(node: &Node<GroupProtocol>) -> (super::Host, LogIndex)
     (super::Host { applied: checkpointed, storage, ..super::Host::default() }, checkpointed)
 }
 
-/// What this host may do next, in its own time.
+/// Returns the background actions that this host may take next.
 pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Vec<u8> {
     let Storage { stored, staging, swap, wiped, repaired, .. } = &node.host.storage;
     let mut chores = Vec::new();
@@ -115,7 +117,8 @@ pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Ve
     if swap.is_some() {
         chores.push(SWAP);
     }
-    // As in the server, only when a later checkpoint makes that worthwhile.
+    // Like the server, give up on a learner only if a later checkpoint would then allow the log to
+    // be trimmed.
     if trims && node.machine.log_reserved_after().is_some_and(|needed| needed < stored.0) {
         chores.push(GIVE_UP);
     }
@@ -128,7 +131,7 @@ pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Ve
     chores
 }
 
-/// Does one of them.
+/// Takes one background action.
 pub(super) fn do_chore(
     protocol: &GroupProtocol,
     node: &mut Node<GroupProtocol>,
@@ -176,7 +179,7 @@ pub(super) fn do_chore(
     }
 }
 
-/// What the host does next, in words.
+/// Briefly describes a background action, for diagrams.
 pub(super) fn describe_chore(chore: u8) -> String {
     match chore {
         CHECKPOINT => "its storage holds what is applied",
@@ -189,7 +192,7 @@ pub(super) fn describe_chore(chore: u8) -> String {
     .to_owned()
 }
 
-/// Sends a part of the state: each command is one.
+/// Sends one part of a snapshot. Each part holds one command.
 pub(super) fn send(
     node: &Node<GroupProtocol>,
     (to, term): (ReplicaId, Term),
@@ -203,12 +206,12 @@ pub(super) fn send(
     }
     let at = part as usize;
     let content = commands.get(at).copied().into_iter().collect();
-    // An empty part ends it, so that every state has several.
+    // End with an empty part, so that even a state of one command takes several parts.
     let last = at >= commands.len();
     out.sends.push((to, Message::SnapshotPart { term, mark, part, last, content }));
 }
 
-/// Sets a part aside, or notes that the state is to be swapped.
+/// Stages a part of a snapshot, or records that a snapshot is to replace the state.
 pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
     let storage = &mut node.host.storage;
     match ask {
@@ -228,11 +231,11 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
     }
 }
 
-/// `DISK-2`: after a disk is lost, the rest of a commit quorum still holds each committed entry. It replaces
-/// `COMMIT-1`, which counts every copy.
+/// Returns the property `DISK-2`: after a disk is lost, the rest of a commit quorum still holds
+/// each committed entry. It replaces `COMMIT-1`, which requires a full quorum of copies.
 pub(super) fn survival() -> Vec<Property<GroupProtocol>> {
     vec![always("DISK-2", |_, it| {
-        // Of a quorum that held it, those who are left.
+        // Count the wiped replicas as holders, since they may have been part of the quorum.
         let voters = it.nodes.len();
         let lost = it.nodes.iter().filter(|node| node.host.storage.wiped).count();
         let holds = |node: &Node<GroupProtocol>| {
@@ -243,7 +246,7 @@ pub(super) fn survival() -> Vec<Property<GroupProtocol>> {
     })]
 }
 
-/// The commands among the committed entries up to `upto`.
+/// Returns the commands among the committed entries up to `upto`.
 fn committed_commands(it: &Snapshot<'_, GroupProtocol>, upto: LogIndex) -> Option<Commands> {
     let count = usize::try_from(upto.0).ok()?;
     let committed = it.ghost.committed.get(..count)?;
@@ -254,7 +257,7 @@ fn committed_commands(it: &Snapshot<'_, GroupProtocol>, upto: LogIndex) -> Optio
     Some(committed.iter().filter_map(|it| command(&it.entry.payload)).collect())
 }
 
-/// What must hold where logs are trimmed.
+/// Returns the properties of models that trim logs.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let mut properties: Vec<Property<GroupProtocol>> = vec![
         always("SNAPSHOT-1", |_, it| {
@@ -276,7 +279,8 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
             })
         }),
         always("SNAPSHOT-3", |_, it| {
-            // A replica that joined later holds in its log what its storage lacks.
+            // Consider only the initial voters. A replica that joined later has in its log any
+            // entries that its storage lacks.
             let votes = |node: &&&Node<GroupProtocol>| {
                 let members = node.machine.first_members();
                 members.storage_voters().contains(node.id)
@@ -314,7 +318,7 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
     properties
 }
 
-/// What a message about checkpoints and snapshots still means.
+/// Classifies a message about checkpoints or snapshots.
 pub(super) fn concerns<C: Command>(
     from: ReplicaId,
     message: &Message<C>,
@@ -323,15 +327,17 @@ pub(super) fn concerns<C: Command>(
 ) -> Concern {
     let log = if may_crash { &to.disk.log } else { &to.view.log };
     match message {
-        // A copy of the latest report makes the leader try to trim again, which may have become possible meanwhile.
+        // Even a duplicate of the latest report may act: the leader tries again to trim its log,
+        // which may have become possible since.
         Message::Checkpointed { index, .. } => {
             let known = to.machine.checkpoint_of(from);
             let may_trim = known == *index && to.view.log.start().index < *index;
             Concern::acts_or_spent(to.machine.is_leader() && (known < *index || may_trim))
         }
         Message::Trim { end, .. } => Concern::acts_or_spent(log.start().index < end.index),
-        // Spent once its entries are there for good, and the leader knows. Until the machine only answers it, a part
-        // may also advance the commit index, or end the staging of a snapshot.
+        // A part is obsolete once the receiver permanently holds the snapshot's entries and the
+        // leader knows so. Even then it may advance the commit index or end the staging of a
+        // snapshot, so also check that it would not change the machine.
         Message::SnapshotPart { mark, .. } => {
             let held = log.start().index >= mark.end.index
                 || log.term_at(mark.end.index) == Some(mark.end.term);

@@ -1,5 +1,6 @@
-//! When the properties that every Raft model has test something. Each of the others comes with an option of the
-//! model, and with a `sometimes` property that shows that the option is used.
+//! The triggers of the properties that all Raft models share: the situations without which those
+//! properties hold trivially. Every other property belongs to an optional feature, and comes with a
+//! `sometimes` property which shows that the feature is used.
 
 use super::GroupProtocol;
 use crate::world::protocol::{Kind, Outlines, Property, Trigger, sometimes};
@@ -10,9 +11,9 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
     type Reached = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;
     let outlined = |name, reached: Reached| Property::of_outlines(name, Kind::Sometimes, reached);
     let commits = protocol.commands > 0 || protocol.at_election == AtElection::AppendNoOp;
-    // Among more than three replicas, too few links fail to depose the first leader.
+    // With more than three replicas, the model cuts too few links to depose the first leader.
     let changes_leader = protocol.terms > 1 && !(protocol.time.cuts && protocol.replicas > 3);
-    // Where replicas lead in turn, those after the second never lead.
+    // With a fixed order of leaders, only the first two replicas ever lead.
     let may_lead = |id: ReplicaId| {
         protocol.first_voters().contains(id) && (!protocol.time.in_turn || id.0 < 2)
     };
@@ -40,7 +41,8 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
         ),
     ];
     if protocol.members.may_change() {
-        // No bounds excuse this one: a model of membership changes must make one.
+        // This trigger is required at any bounds: a model of membership changes must commit a
+        // change.
         triggers.push(Trigger::new(
             &["MEMBER-1", "MEMBER-2"],
             outlined("a configuration is committed", |_, it| {

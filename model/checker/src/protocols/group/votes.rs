@@ -1,4 +1,5 @@
-//! A reduction: it forgets a vote or a known leader once that can make no difference.
+//! A reduction that erases a replica's vote or known leader once it can no longer affect the
+//! execution.
 
 use super::{GroupProtocol, View};
 use crate::world::node::Node;
@@ -7,13 +8,16 @@ use ringleader_core::ids::Term;
 
 type Replica = Node<GroupProtocol>;
 
-/// Whether the name of the leader matters to its followers. It helps clients that ask a follower, and
-/// here none does; who trims logs reports to it, and clocks count from when it was heard.
+/// Returns whether the model's behavior depends on followers knowing their leader's id. The id
+/// serves to redirect clients, but no modeled client needs that. It does matter when logs are
+/// trimmed, because followers report their checkpoints to the leader, and with clocks, which count
+/// from when the leader was last heard. It is also kept in models with log replicas.
 pub(super) fn leader_matters(protocol: &GroupProtocol) -> bool {
     protocol.trim != Trim::Never || protocol.time != super::Timed::OFF || protocol.log_replicas != 0
 }
 
-/// The term up to which this replica requests no more votes: it campaigns in later terms only.
+/// Returns the term up to which this replica will send no more vote requests, because it can
+/// campaign only in later terms.
 pub(super) fn asked_upto((node, view): (&Replica, &View), may_crash: bool) -> Term {
     let still_asks = |message: &Message<_>| matches!(message, Message::RequestVote { .. });
     let waiting = node.sends_waiting().map(|(_, message)| message).filter(|it| still_asks(it));
@@ -22,13 +26,15 @@ pub(super) fn asked_upto((node, view): (&Replica, &View), may_crash: bool) -> Te
     waiting.map_or(lasting, |it| it.min(lasting))
 }
 
-/// Whether a vote of this term still waits for the disk: that it is durable by then is to be shown.
+/// Returns whether a vote message of this term is still waiting for the disk. Such a vote must not
+/// be erased, because the check that it is durable happens when it is sent.
 fn is_due(node: &Replica, term: Term) -> bool {
     node.sends_waiting().any(|(_, it)| matches!(it, Message::Vote { .. }) && it.term() == term)
 }
 
-/// This replica as if it had voted for itself in every term up to this one. Not as if it had not voted:
-/// that a vote does not count in a later term is for the machine to show.
+/// Returns the replica as if it had voted for itself in every term up to `upto`. The vote is
+/// overwritten rather than cleared, because clearing it would hide a bug that carries a vote over
+/// into a later term.
 pub(super) fn forget_votes(node: &Replica, upto: Term) -> Replica {
     // No replica votes in term 0.
     let is_over = |term: Term| term > Term(0) && term <= upto && !is_due(node, term);

@@ -19,11 +19,12 @@ const STOOD_IN: &str = "a stand-in kept a copy";
 const REFUSED: &str = "a request of another ring was refused";
 const UNANSWERED: &str = "a request ended without an answer";
 
-/// Nothing is learned without a message, no disk is slow, no node crashes or times out.
+/// The actions and marks that are unreachable without implicit messages, slow disks, crashes and
+/// timeouts.
 const CALM: [&str; 7] = ["hear", "persist", "crash", "timer", LOST_WRITE, STOOD_IN, UNANSWERED];
 
-/// The marks and actions that some bounds cannot reach, in lists that entries share: one writer
-/// replaces nothing, one ring refuses nothing.
+/// The actions and marks that are unreachable with a single write and a single ring: no copy is
+/// ever replaced, and no request is refused. The lists that follow are for other bounds.
 const ONE_WRITE: [&str; 11] = [
     "hear", "persist", "crash", "timer", LOST_WRITE, STOOD_IN, UNANSWERED, REPLACED, TOO_LATE,
     WROTE_BACK, REFUSED,
@@ -35,12 +36,12 @@ const WRITE_BACK_ONCE: [&str; 10] = [
     TOO_LATE,
 ];
 
-/// A client of a node.
+/// Returns a client that sends `script` to this node.
 fn client(node: u8, script: &[crate::protocols::quorum::Asked]) -> Client {
     Client { node, script: script.to_vec() }
 }
 
-/// `n` owners and two nodes that only coordinate.
+/// Returns a register with `n` owners and two nodes that only coordinate requests.
 fn register(n: u8, clients: Vec<Client>, claims: &[Guarantee]) -> QuorumProtocol {
     QuorumProtocol {
         nodes: n + 2,
@@ -70,13 +71,13 @@ fn entry(
     Entry::new((name, question), protocol, bounds(0, Fsync::Immediate), unreachable)
 }
 
-/// One write beside two reads by one client.
+/// Returns two clients: one writes once, while the other reads twice.
 fn write_and_two_reads(n: u8, r: u8, w: u8, mode: Mode) -> Vec<Client> {
     let (write, read) = (mode.write(r, w), mode.read(r, w));
     vec![client(n, &[write]), client(n + 1, &[read, read])]
 }
 
-/// One client writes and reads, another writes.
+/// Returns two clients: one writes and then reads, while the other writes.
 fn two_writers(n: u8, r: u8, w: u8, mode: Mode) -> Vec<Client> {
     let (write, read) = (mode.write(r, w), mode.read(r, w));
     vec![client(n, &[write, read]), client(n + 1, &[write])]
@@ -140,14 +141,15 @@ const SLOPPY: [&str; 9] =
 const RINGS: [&str; 9] =
     ["hear", "persist", "crash", "timer", LOST_WRITE, TOO_LATE, STOOD_IN, WROTE_BACK, REPLACED];
 
-/// One writer, whose two writes wait for different numbers of copies, and a reader.
+/// Returns a writer whose two writes use different values of W, and a reader.
 fn mixed_quorums(r: u8) -> Vec<Client> {
     let write = |w| Mode::NoRepair.write(r, w);
     let read = Mode::NoRepair.read(r, 1);
     vec![client(3, &[write(2), write(3)]), client(4, &[read])]
 }
 
-/// Two rings of one owner each: nodes 0 and 1 know the later, node 2 the earlier.
+/// Returns a register with two rings, each with one owner. Nodes 0 and 1 know the later ring, and
+/// node 2 knows the earlier one.
 fn rings(foreign_epoch: ForeignEpoch, claims: &[Guarantee]) -> QuorumProtocol {
     let (write, read) = (Mode::NoRepair.write(1, 1), Mode::NoRepair.read(1, 1));
     let earlier = ring(1, 1, 0);
@@ -162,7 +164,8 @@ fn rings(foreign_epoch: ForeignEpoch, claims: &[Guarantee]) -> QuorumProtocol {
     }
 }
 
-/// Crashes: what was acknowledged, and what was set aside.
+/// Returns the models with crashes, which check that acknowledged writes and reserved counter
+/// values survive.
 fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
     let slow = Fsync::OwnStep { pending_max: 2 };
     let (write, read) = (Mode::NoRepair.write(1, 2), Mode::NoRepair.read(1, 2));
@@ -212,7 +215,8 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
     ]
 }
 
-/// Two rings with one and the same owner, who knows the earlier one at first.
+/// Returns a register with two rings that have the same owner. The owner initially knows only the
+/// earlier ring.
 fn told_of_a_ring() -> QuorumProtocol {
     let (write, read) = (Mode::NoRepair.write(1, 1), Mode::NoRepair.read(1, 1));
     QuorumProtocol {
@@ -235,7 +239,8 @@ const RESTART: [&str; 10] = [
     TOO_LATE,
 ];
 
-/// Timers: asking again, and giving up.
+/// Returns the models in which timers fire, so that coordinators retry requests and give up on
+/// them.
 fn with_retries() -> Vec<Entry<QuorumProtocol>> {
     let two = write_and_two_reads(2, 1, 2, Mode::Blocking);
     let again = QuorumProtocol { retries: 3, ..register(2, two.clone(), &[Regular]) };
@@ -275,13 +280,14 @@ fn all_are_answered(world: &World<QuorumProtocol>, state: &State) -> bool {
     world.ghost_of(state).seen.answered() == all
 }
 
-/// The last two firings of the timer are in reserve.
+/// Returns whether the last two retries, which are the reserve, are still unused.
 fn has_retries_left(world: &World<QuorumProtocol>, state: &State) -> bool {
     let retries = world.nodes_of(state).into_iter().filter_map(|it| it.machine.retries_max());
     retries.max().is_none_or(|it| it + 1 < world.protocol().retries)
 }
 
-/// What must fail: each shows that a rule, or a claim less, is needed.
+/// Returns the models that must fail. Each shows that a rule is necessary, or that a claimed
+/// guarantee is too strong.
 #[must_use]
 pub fn refuted() -> Vec<Entry<QuorumProtocol>> {
     let must_fail = |name, question, protocol: QuorumProtocol| {

@@ -19,88 +19,90 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_engine::Parameters;
 use std::fmt::Write as _;
 
-/// What a client does next.
+/// An operation in a client's script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Asked {
     /// Writes a value that no other client writes.
     Write {
-        /// How many copies must hold it.
+        /// The number of replicas that must acknowledge the write.
         w: u8,
-        /// How it is ordered.
+        /// The way in which the write is ordered relative to other writes.
         order: Order,
     },
-    /// Reads.
+    /// Reads the register.
     Read {
-        /// How many copies are asked for.
+        /// The number of replicas that must answer the read.
         r: u8,
-        /// What is done about those that are behind.
+        /// The policy for repairing stale replicas.
         repair: Repair,
     },
 }
 
-/// One client: asks one thing after another, always the same node.
+/// A client, which sends its requests one at a time and always to the same node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Client {
-    /// The node that it asks.
+    /// The node to which the client sends its requests.
     pub node: u8,
-    /// What it asks, in order.
+    /// The client's operations, in order.
     pub script: Vec<Asked>,
 }
 
-/// The register within bounds. Owners come first, then the nodes that only coordinate.
+/// A bounded model of the quorum register. The owners have the lowest node ids, followed by the
+/// nodes that only coordinate requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuorumProtocol {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u8,
-    /// The rings that there are, by epoch.
+    /// All rings, indexed by epoch.
     pub rings: Vec<Ring>,
-    /// Which of them each node knows at first.
+    /// For each node, the index of the ring that it initially knows.
     pub knows: Vec<u8>,
-    /// Whether a node that looks for a later ring finds it.
+    /// Whether a node that looks up a later ring finds it.
     pub rings_are_found: bool,
-    /// Which copies count.
+    /// The kind of quorum: strict or sloppy.
     pub placement: Placement,
-    /// What replicas do with a request of another ring.
+    /// The replicas' policy for requests that use a different ring.
     pub foreign_epoch: ForeignEpoch,
-    /// How often the retry timer may fire for a request. Safety in a strict quorum needs none:
-    /// nothing is ever lost for good.
+    /// The maximum number of times that the retry timer fires for a request. Safety checks of a
+    /// strict quorum need no retries, because the modeled network never loses a message
+    /// permanently.
     pub retries: u8,
-    /// How often it may fire before the request is given up.
+    /// The number of retries after which a coordinator gives up on a request.
     pub retries_max: u8,
-    /// How many counters are set aside with one write.
+    /// The number of counter values that a node reserves with one disk write.
     pub reserved_at_once: u64,
     /// The clients.
     pub clients: Vec<Client>,
-    /// What they may rely on.
+    /// The guarantees that the model checks.
     pub claims: Vec<Guarantee>,
 }
 
-/// What a step tells the world.
+/// An event that a step reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Event {
-    /// A client asked.
+    /// A client made a request.
     Invoked(RequestId),
     /// A write was answered, with this stamp.
     Written(RequestId, Stamp),
     /// A read was answered.
     Found(RequestId, Option<Value>),
-    /// A request ended without what was asked for.
+    /// A request failed, or ended with an unknown outcome.
     Ended(RequestId),
 }
 
-/// What the world remembers.
+/// The ghost state: the history that the properties need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {
-    /// What clients saw.
+    /// The clients' observations.
     pub seen: Seen,
-    /// The latest stamp of the writes that were answered, for each number of copies waited for.
+    /// For each write quorum size, the latest stamp of an acknowledged write.
     answered: Vec<(u8, Stamp)>,
 }
 
-/// What is worked out once about a node.
+/// Derived facts about a node, computed once per node state.
 #[derive(Debug)]
 pub struct View {
-    /// The machine that a crash now would leave.
+    /// The machine as it would recover from a crash in this state.
     recovered: Quorum<Value>,
 }
 
@@ -127,8 +129,9 @@ impl Protocol for QuorumProtocol {
         self.nodes
     }
 
-    /// Owners that no client asks: no stamp has their id. Stand-ins are found in the order of
-    /// ids, so in a sloppy quorum every name matters.
+    /// Counts as interchangeable the owners that coordinate no request, because no stamp contains
+    /// their ids. In a sloppy quorum no nodes are interchangeable, because fallback nodes are
+    /// chosen in order of id.
     fn interchangeable(&self) -> u8 {
         let first_asked = self.clients.iter().map(|it| it.node).min().unwrap_or(0);
         let alike = self.rings.len() == 1 && self.placement == Placement::Strict;
@@ -250,8 +253,8 @@ impl Protocol for QuorumProtocol {
     fn requests(&self, ghost: &Ghost, node: &Node<Self>) -> Vec<(RequestId, Request<Value>)> {
         let clients = (0_u8..).zip(&self.clients).filter(|(_, it)| it.node == node.id.0);
         let next = clients.filter_map(|(client, it)| {
-            // A node that coordinates nothing lost the client's request in a crash, and the client
-            // goes on without an answer.
+            // If the client is waiting but its node has no open request, the node lost the request
+            // in a crash, and the client moves on without a response.
             if ghost.seen.is_waiting(client) && node.machine.open_requests() > 0 {
                 return None;
             }
@@ -278,8 +281,9 @@ impl Protocol for QuorumProtocol {
         View { recovered: node.recovered_machine(self) }
     }
 
-    /// Each rule forgets what the receiver will ignore in this state and in every later one, a
-    /// crash included: copies never go back, and no number is used twice.
+    /// Classifies a message as obsolete only if its receiver would ignore it in this state and in
+    /// every later state, even after a crash. The rules rely on two facts: a stored version never
+    /// regresses, and no number is used twice.
     fn concerns(
         &self,
         from: ReplicaId,
@@ -288,8 +292,8 @@ impl Protocol for QuorumProtocol {
         may_crash: bool,
     ) -> Concern {
         match message {
-            // That an older version is ignored is for the machine to say, not for us to assume.
-            // A question may tell its receiver of a later ring.
+            // Ask the machine whether it ignores an older version, because assuming so would hide a
+            // bug. Even a `Question` may change its receiver, by revealing a later ring.
             Message::Store { .. } | Message::Question { .. } => Concern::acts_or_answers(
                 !only_answers(&to.machine, from, message)
                     || may_crash && !only_answers(&view.recovered, from, message),
@@ -297,7 +301,8 @@ impl Protocol for QuorumProtocol {
             Message::Stored { stamp, .. } => {
                 Concern::acts_or_spent(to.machine.awaits_stored(from, *stamp))
             }
-            // That no question gets the number of an earlier one is for the machine to say.
+            // Keep a reply whose number the coordinator has not reached. Dropping it would hide a
+            // bug that reuses the number of an earlier question.
             Message::Copy { number, .. } => {
                 let asker = &to.machine;
                 let awaited = asker.awaits_copy(from, *number) || *number > asker.questions_asked();
@@ -487,7 +492,7 @@ impl QuorumProtocol {
     }
 }
 
-/// Whether a node would do nothing about this message but answer it.
+/// Returns whether a node would at most answer this message, without changing its state.
 fn only_answers(machine: &Quorum<Value>, from: ReplicaId, message: &Message<Value>) -> bool {
     let mut after = machine.clone();
     let mut effects = Effects::new();
@@ -526,7 +531,7 @@ fn fits(it: &Snapshot<'_, QuorumProtocol>, guarantee: Guarantee) -> bool {
     !it.ghost.seen.is_broken(guarantee)
 }
 
-/// All owners of the latest ring hold the latest version that is anywhere.
+/// Returns whether all owners in the latest ring hold the latest version that exists on any node.
 fn owners_agree(protocol: &QuorumProtocol, it: &Snapshot<'_, QuorumProtocol>) -> bool {
     let latest = versions(it).into_iter().max();
     let ring = protocol.rings.iter().max_by_key(|it| it.epoch);

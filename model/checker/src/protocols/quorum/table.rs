@@ -1,4 +1,5 @@
-//! Which guarantee holds for each (N, R, W) and mode. Every cell of the table is explored exhaustively.
+//! A table of the guarantees that hold for each (N, R, W) and mode. Every cell of the table is
+//! explored exhaustively.
 //!
 //! One single-threaded breadth-first search per cell finds a shortest counterexample to each
 //! guarantee. It compares whole states, not fingerprints.
@@ -18,25 +19,25 @@ use rustc_hash::FxHashMap;
 use stateright::Model;
 use std::fmt::Write as _;
 
-/// How reads and writes are done.
+/// The protocol variant that reads and writes use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     /// Reads repair nothing.
     NoRepair,
-    /// Reads send what they found to the copies that are behind, and do not wait.
+    /// A read sends its result to the stale replicas, but does not wait for them.
     Asynchronous,
-    /// Reads wait until W copies hold what they found.
+    /// A read waits until W replicas hold its result.
     Blocking,
-    /// That, and writes first ask R copies for the highest stamp (Attiya, Bar-Noy & Dolev 1995;
-    /// Lynch & Shvartsman 1997).
+    /// Reads work as in `Blocking`, and a write first asks R replicas for the highest stamp
+    /// (Attiya, Bar-Noy & Dolev 1995; Lynch & Shvartsman 1997).
     AskFirst,
 }
 
 impl Mode {
-    /// All of them.
+    /// All modes.
     pub const ALL: [Self; 4] = [Self::NoRepair, Self::Asynchronous, Self::Blocking, Self::AskFirst];
 
-    /// In a few words.
+    /// Returns a short name for the mode.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -47,7 +48,7 @@ impl Mode {
         }
     }
 
-    /// How a write with these quorums is asked for.
+    /// Returns a write operation in this mode with these quorums.
     #[must_use]
     pub fn write(self, r: u8, w: u8) -> Asked {
         let order = match self {
@@ -57,7 +58,7 @@ impl Mode {
         Asked::Write { w, order }
     }
 
-    /// How a read with these quorums is asked for.
+    /// Returns a read operation in this mode with these quorums.
     #[must_use]
     pub fn read(self, r: u8, w: u8) -> Asked {
         let repair = match self {
@@ -69,25 +70,25 @@ impl Mode {
     }
 }
 
-/// Who writes and who reads in a cell.
+/// The clients that access the register in a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Clients {
-    /// One writes and reads, or writes twice; another reads twice.
+    /// One client writes and then reads, or writes twice, while another client reads twice.
     OneWriter,
-    /// Two write, each through a coordinator of its own, and then read.
+    /// Two clients each write through a separate coordinator, and then read.
     TwoWriters,
 }
 
 impl Clients {
-    /// The guarantees that their programs can contradict, from the strongest: with two writers,
-    /// no client reads twice.
+    /// Returns the guarantees that these clients can test, strongest first. With two writers no
+    /// client reads twice, so monotonic reads are not tested.
     fn guarantees(self) -> impl Iterator<Item = Guarantee> {
         let reads_twice = self == Self::OneWriter;
         let all = Guarantee::ALL.into_iter();
         all.filter(move |it| reads_twice || *it != Guarantee::MonotonicReads)
     }
 
-    /// In a few words.
+    /// Returns a short name for these clients.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -100,29 +101,29 @@ impl Clients {
 /// One cell of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cell {
-    /// How many copies.
+    /// The number of replicas.
     pub n: u8,
-    /// How many are read.
+    /// The size of a read quorum.
     pub r: u8,
-    /// How many are written.
+    /// The size of a write quorum.
     pub w: u8,
-    /// Which copies count.
+    /// The kind of quorum: strict or sloppy.
     pub placement: Placement,
-    /// Who writes and who reads.
+    /// The clients that access the register.
     pub clients: Clients,
-    /// How reads and writes are done.
+    /// The protocol variant that reads and writes use.
     pub mode: Mode,
 }
 
-/// The parts of the table, in its order. A second writer in a sloppy quorum could only take more
-/// away.
+/// The parts of the table, in order. There is no part for two writers in a sloppy quorum, because a
+/// second writer could only weaken its guarantees further.
 pub const PARTS: [(Placement, Clients); 3] = [
     (Placement::Strict, Clients::OneWriter),
     (Placement::Strict, Clients::TwoWriters),
     (Placement::Sloppy, Clients::OneWriter),
 ];
 
-/// All cells with at most `copies_max` copies, part by part and row by row.
+/// Returns all cells with at most `copies_max` replicas, ordered by part and then by row.
 #[must_use]
 pub fn cells(copies_max: u8) -> Vec<Cell> {
     let mut cells = Vec::new();
@@ -136,28 +137,28 @@ pub fn cells(copies_max: u8) -> Vec<Cell> {
     cells
 }
 
-/// What became of one guarantee.
+/// The result of checking one guarantee.
 #[derive(Debug)]
 pub enum Outcome {
-    /// No state within the bounds contradicts it.
+    /// No state within the bounds violates the guarantee.
     Holds,
-    /// This does, and nothing shorter.
+    /// The guarantee is violated, and this is a shortest counterexample.
     Broken(Trace),
 }
 
-/// What became of one cell.
+/// The result of exploring one cell.
 #[derive(Debug)]
 pub struct Explored {
     /// The cell of the table.
     pub cell: Cell,
-    /// How many states were visited, over all programs of clients.
+    /// The number of states visited, summed over all client programs.
     pub states: usize,
-    /// The guarantees that its clients can contradict, from the strongest.
+    /// The outcome for each guarantee that the cell's clients can test, strongest first.
     pub outcomes: Vec<(Guarantee, Outcome)>,
 }
 
 impl Cell {
-    /// What the clients do: programs that are explored one after another.
+    /// Returns the client programs of this cell, each of which is explored separately.
     fn programs(self) -> Vec<Vec<Client>> {
         let Self { n, r, w, placement, clients, mode } = self;
         let (write, read) = (mode.write(r, w), mode.read(r, w));
@@ -180,7 +181,7 @@ impl Cell {
         }
     }
 
-    /// The register of this cell with these clients.
+    /// Returns the model of this cell's register with these clients.
     #[must_use]
     pub fn protocol(self, clients: Vec<Client>) -> QuorumProtocol {
         let retries = match self.placement {
@@ -202,7 +203,7 @@ impl Cell {
         }
     }
 
-    /// Explores it to its end.
+    /// Explores the cell exhaustively.
     #[must_use]
     pub fn explore(self) -> Explored {
         let outcomes = self.clients.guarantees().map(|it| (it, Outcome::Holds)).collect();
@@ -216,7 +217,7 @@ impl Cell {
 }
 
 impl Explored {
-    /// Explores one program of clients, and keeps the shortest way to break each guarantee.
+    /// Explores one client program, and keeps the shortest counterexample to each guarantee.
     fn add(&mut self, protocol: QuorumProtocol) {
         let bounds = Bounds { crashes: 0, fsync: Fsync::Immediate, collect: true, symmetry: true };
         let world = World::new(protocol, bounds);
@@ -237,7 +238,7 @@ impl Explored {
         }
     }
 
-    /// Whether a guarantee holds.
+    /// Returns whether a guarantee holds.
     #[must_use]
     pub fn holds(&self, guarantee: Guarantee) -> bool {
         self.outcomes
@@ -245,7 +246,7 @@ impl Explored {
             .any(|(it, outcome)| *it == guarantee && matches!(outcome, Outcome::Holds))
     }
 
-    /// The strongest guarantees that hold: those that no other one that holds implies.
+    /// Returns the strongest guarantees that hold, omitting any that another of them implies.
     #[must_use]
     pub fn strongest(&self) -> Vec<Guarantee> {
         let holds = |it| self.holds(it);
@@ -267,8 +268,7 @@ impl Explored {
         strongest
     }
 
-    /// The guarantee that comes next, and the shortest way to break it: the weakest of those
-    /// that do not hold.
+    /// Returns the weakest guarantee that does not hold, with its shortest counterexample.
     #[must_use]
     pub fn next_stronger(&self) -> Option<(Guarantee, &Trace)> {
         self.outcomes.iter().rev().find_map(|(guarantee, outcome)| match outcome {
@@ -277,7 +277,7 @@ impl Explored {
         })
     }
 
-    /// The shortest way to break one guarantee, if there is one.
+    /// Returns the shortest counterexample to a guarantee, if there is one.
     #[must_use]
     pub fn counterexample(&self, guarantee: Guarantee) -> Option<&Trace> {
         self.outcomes.iter().find_map(|(it, outcome)| match outcome {
@@ -286,7 +286,7 @@ impl Explored {
         })
     }
 
-    /// "regular; linearizable violated in 12".
+    /// Summarizes the result, for example as "regular; linearizable violated in 12".
     #[must_use]
     pub fn describe(&self) -> String {
         let strongest = self.strongest();
@@ -301,7 +301,8 @@ impl Explored {
     }
 }
 
-/// The table as Markdown: a row per (N, R, W), a column per mode, a part per heading.
+/// Formats the table as Markdown, with a row for each (N, R, W), a column for each mode, and a
+/// heading for each part.
 #[must_use]
 pub fn markdown(explored: &[Explored]) -> String {
     let mut text = String::new();
@@ -328,7 +329,8 @@ pub fn markdown(explored: &[Explored]) -> String {
     text
 }
 
-/// A ring of `owners` nodes from 0 on, with so many stand-ins after them.
+/// Returns a ring whose owners are the first `owners` nodes, followed by `stand_ins` fallback
+/// nodes.
 #[must_use]
 pub fn ring(epoch: u64, owners: u8, stand_ins: u8) -> Ring {
     Ring {
@@ -338,7 +340,7 @@ pub fn ring(epoch: u64, owners: u8, stand_ins: u8) -> Ring {
     }
 }
 
-/// A breadth-first search that goes on after violations.
+/// A breadth-first search that continues after a violation.
 #[derive(Default)]
 struct Search {
     states: Vec<State>,

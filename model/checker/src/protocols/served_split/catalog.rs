@@ -10,7 +10,7 @@ fn entry(
     protocol: SplitProtocol,
     crashes: u8,
 ) -> Entry<SplitProtocol> {
-    // Campaigns are chores here, so no timer fires.
+    // Campaigns are background actions in these models, so no timer fires.
     Entry::new(title, protocol, bounds(crashes, Fsync::Immediate), &["timer"]).reduced()
 }
 

@@ -1,4 +1,4 @@
-//! A node of the models of partitions as a [`Machine`].
+//! Wraps a node of the partition models in the [`Machine`] interface.
 
 use ringleader_core::group::Group;
 use ringleader_core::host::GroupId;
@@ -10,7 +10,7 @@ use ringleader_specs::partition::parts::{CHILD, Call, Cause, Host, Note, PARENT,
 /// The groups of a model.
 pub(super) const GROUPS: [GroupId; 2] = [PARENT, CHILD];
 
-/// What one node tells another.
+/// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Message {
     Packet(Packet),
@@ -18,7 +18,8 @@ pub(crate) enum Message {
     Terms([Term; 2]),
 }
 
-/// A host whose every change is durable within its step, as far as a restart keeps it.
+/// A host whose disk writes are instantaneous: at the end of each step, it persists all the state
+/// that would survive a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Server {
     pub(super) host: Host,
@@ -30,7 +31,8 @@ impl Server {
         self.host.replica(group).map(|it| it.0)
     }
 
-    /// The groups in which this node leads or campaigns in an earlier term than these, each with the later term.
+    /// Returns the groups in which this node is leader or candidate in a term earlier than the one
+    /// in `terms`, each with that later term.
     pub(super) fn outdated(&self, terms: [Term; 2]) -> Vec<(GroupId, Term)> {
         let is_behind = |&(group, term): &(GroupId, Term)| {
             self.raft(group)
@@ -41,13 +43,13 @@ impl Server {
 }
 
 impl Machine for Server {
-    /// The host at the start.
+    /// The host's initial state.
     type Config = Host;
     type Message = Message;
     type Request = Call;
     type Answer = ();
     type Timer = ();
-    /// The host that a restart would leave.
+    /// The host as it would be after a restart.
     type Write = Host;
     /// The last write, if there was one.
     type Durable = Option<Host>;
@@ -65,7 +67,8 @@ impl Machine for Server {
         effects: &mut Effects<Self>,
     ) -> Self {
         effects.push(Effect::Ask(Note::RESTARTED));
-        // Only a restart finds a checkpoint. The first start takes the host with all that it has in memory.
+        // A checkpoint shows that this is a restart. On the first start, keep the host's volatile
+        // state too.
         let unchanged =
             || if disk.checkpointed == LogIndex::ZERO { first.clone() } else { first.restarted() };
         Self { host: disk.durable.unwrap_or_else(unchanged), issued: IoNumber::NONE }

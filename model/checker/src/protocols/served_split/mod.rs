@@ -1,7 +1,8 @@
 //! The split on an unrestricted network, which loses, repeats and reorders every packet.
 //!
-//! The nodes, the clients and the properties are those of the models of partitions in [`ringleader_specs::partition`].
-//! Those models have more of Raft's options and a whole control plane, and pay for that with a restricted network.
+//! The nodes, clients and properties are the same as in the partition models of
+//! [`ringleader_specs::partition`]. Those models cover more of Raft's options and a whole control
+//! plane, but have to restrict the network to stay small.
 
 pub(crate) mod catalog;
 mod machine;
@@ -23,23 +24,25 @@ use ringleader_specs::partition::{Command, Operation};
 
 /// One client writes an item of the right half, and another reads it. Both know only the parent at first.
 const CLIENTS: &[&[Operation]] = &[&[Operation::Put(20, 1)], &[Operation::Get(20)]];
-/// The term in which each of [`GROUPS`] is at first. The parent has had one election.
+/// The initial term of each of [`GROUPS`]. The parent has already had one election.
 const FIRST_TERMS: [u64; 2] = [2, 1];
-/// The chore that flushes the store. The others are campaigns, by their place in [`GROUPS`].
+/// The background action that flushes the store. The lower numbers start a campaign in the group at
+/// that index of [`GROUPS`].
 const FLUSH: u8 = 2;
 
 /// One split of a partition on three nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SplitProtocol {
-    /// How many elections each of [`GROUPS`] may have. The parent has a leader at the start, and the child has none.
+    /// The maximum number of elections in each of [`GROUPS`]. Initially the parent has a leader and
+    /// the child has none.
     elections: [u8; 2],
-    /// How often the control plane orders the split.
+    /// The maximum number of times that the control plane orders the split.
     orders: u8,
     /// Whether the read may begin before the write has ended.
     clients_overlap: bool,
 }
 
-/// What the history learns from a step.
+/// An event that a step reports for the history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Event {
     Called(Call),
@@ -53,8 +56,9 @@ fn view_of(views: &Views, group: GroupId) -> Option<&View<Command>> {
 }
 
 impl SplitProtocol {
-    /// Whether a node may campaign in the group at this place of [`GROUPS`]. The parent is led by the nodes 0, 1 and 2 in
-    /// turn and the child by 2, 0 and 1, so that the child's leader is not on a node that has led the parent.
+    /// Returns whether a node may campaign in the group at this index of [`GROUPS`]. The parent is
+    /// led by nodes 0, 1 and 2 in turn, and the child by 2, 0 and 1, so that the child's leader is
+    /// not on a node that has led the parent.
     fn may_campaign(&self, node: &Node<Self>, place: u8) -> bool {
         node.machine.raft(GROUPS[usize::from(place)]).is_some_and(|raft| {
             let held = raft.term().0 - FIRST_TERMS[usize::from(place)];
@@ -86,7 +90,7 @@ impl Protocol for SplitProtocol {
         host
     }
 
-    /// Every store holds the parent's first entry.
+    /// Reports a checkpoint at index 1, because every store holds the parent's first entry.
     fn after_crash(&self, _: &Node<Self>) -> ((), LogIndex) {
         ((), LogIndex(1))
     }
@@ -169,7 +173,8 @@ impl Protocol for SplitProtocol {
         );
     }
 
-    /// A packet means to its group what it means in the Raft models. Until the receiver has that group, it may act later.
+    /// Classifies a packet by the same rules as the Raft models. If the receiver does not have the
+    /// packet's group yet, the packet may act later.
     fn concerns(
         &self,
         from: ReplicaId,

@@ -1,6 +1,7 @@
-//! The engine against its reference: stateright's checker counts the same states, as far as it can.
-//! And what stateright does not have: symmetry in a breadth-first search, shortest counterexamples
-//! at once, limits, and searches that go on from a file.
+//! Tests the engine against its reference, stateright, which must count the same states wherever it
+//! can run the model. Also tests the features that stateright lacks: symmetry reduction in a
+//! breadth-first search, finding shortest counterexamples directly, resource limits, and resuming
+//! from a checkpoint.
 
 mod orbits;
 mod two_phase;
@@ -28,19 +29,20 @@ fn explore(what: &impl Explore, settings: &Settings) -> Outcome {
     engine::explore(what, settings, &mut |_| ()).expect("no checkpoint, no error")
 }
 
-/// More states than this take seconds.
+/// The size in states above which a model takes the engine seconds to check.
 const PINNED_MAX: usize = 100_000;
-/// More than this take stateright's single thread seconds.
+/// The size in states above which a model takes single-threaded stateright seconds to check.
 const ARBITER_MAX: usize = 70_000;
-/// More than this do without symmetry.
+/// The size in states above which a model takes seconds to check without symmetry reduction.
 const NAMED_MAX: usize = 10_000;
 
 fn entry(name: &str) -> Entry {
     catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
-/// Every small model of every protocol, by either searcher: the same verdict, states, steps and
-/// depth; and so without symmetry.
+/// On every small model of every protocol, the engine and stateright agree on the verdict, the
+/// number of states, the number of steps and the depth. For the smallest models, they also agree
+/// without symmetry reduction.
 #[test]
 #[ignore = "slow"]
 fn counts_what_stateright_counts() {
@@ -49,7 +51,8 @@ fn counts_what_stateright_counts() {
     let specs = ringleader_specs::all();
     let is_world = |name: &str| specs.iter().all(|spec| spec.name != name);
     for entry in models::quick().into_iter().filter(|it| is_world(it.name())) {
-        // A search for traps has its own count, and one that must fail ends early.
+        // Skip searches for traps, which count states differently, and models that must fail, whose
+        // search ends early.
         let searches_traps = entry.properties().iter().all(|name| name.starts_with("PROGRESS"));
         if searches_traps || entry.expected().is_some() || entry.pinned() > PINNED_MAX {
             continue;
@@ -78,9 +81,10 @@ fn counts_what_stateright_counts() {
     assert!(beside >= 20, "only {beside} models are small");
 }
 
-/// More than equal counts: from each state a worker reaches the very states that the world's own steps reach,
-/// and judges them alike. With slow disks and a crash, with four nodes, with clocks; without symmetry with chores
-/// and with transfers; and with the other protocols.
+/// From each state, a worker reaches exactly the states that the world's own steps reach, and
+/// evaluates the properties in the same way. This is stronger than comparing counts. The models
+/// cover slow disks with a crash, four nodes and clocks, background actions and transfers without
+/// symmetry, and the other protocols.
 #[test]
 fn a_worker_takes_the_steps_that_the_world_defines() {
     for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
@@ -89,7 +93,8 @@ fn a_worker_takes_the_steps_that_the_world_defines() {
     quorum_catalog::quick().iter().for_each(compare_steps);
 }
 
-/// Depth first, so that late messages are met early, and for so many states.
+/// Compares the worker's steps with the world's on up to `STATES_MAX` states. The search is
+/// depth-first, so that it soon reaches states with late messages.
 fn compare_steps<P: Bounded>(entry: &Entry<P>) {
     const STATES_MAX: usize = 5_000;
     let world = entry.world();
@@ -123,8 +128,8 @@ fn compare_steps<P: Bounded>(entry: &Entry<P>) {
     }
 }
 
-/// Without symmetry both count the states that the orbits of the representatives add up to. The bench `orbits`
-/// does this for the whole quick tier.
+/// The sizes of the orbits add up to the number of states that the engine and stateright count
+/// without symmetry. The benchmark `orbits` checks this for the whole quick tier.
 #[test]
 #[ignore = "slow"]
 fn orbits_add_up_to_the_states_without_symmetry() {
@@ -163,7 +168,7 @@ fn two_phase_commit_of_eight_has_the_known_number_of_states() {
     assert_eq!(explore(&plain, &Settings::default()).states, 1_745_408);
 }
 
-/// Long fingerprints, one thread, many threads: the same search.
+/// The number of states is the same with narrow or wide fingerprints, and with one thread or many.
 #[test]
 fn neither_threads_nor_the_width_of_fingerprints_change_anything() {
     let entry = entry("even");
@@ -176,7 +181,7 @@ fn neither_threads_nor_the_width_of_fingerprints_change_anything() {
     }
 }
 
-/// A die is rolled and added up; some sums are forbidden.
+/// A toy model that adds up the rolls of a die. Some sums violate its invariant.
 struct Sums(u32);
 
 impl Model for Sums {
@@ -280,13 +285,14 @@ fn settings_with(path: &Path, identity: &str, limits: Limits) -> Settings {
 
 const NO_TIME: Limits = Limits { time: Some(Duration::ZERO), memory_bytes: None };
 
-/// A new world each time, as in a new process.
+/// Returns a fresh world, as a new process would have.
 fn world() -> World<GroupProtocol> {
     entry("pipelining").world()
 }
 
-/// Stopped after every level, and gone on with in a new process: the same numbers in the end. With calm disks,
-/// with slow ones and a crash, where nodes change without a step of their own, and with clocks.
+/// A search that is stopped after every level and resumed in a new process ends with the same
+/// counts. The models cover instantaneous disks, slow disks with a crash, nodes that change without
+/// taking a step of their own, and clocks.
 #[test]
 #[ignore = "slow"]
 fn a_search_that_was_interrupted_counts_the_same() {
@@ -346,7 +352,7 @@ fn a_file_of_another_search_or_a_damaged_one_is_refused() {
     assert_eq!(resumed.states, entry("pipelining").pinned as u64);
 }
 
-/// A checkpoint whose journal another protocol wrote.
+/// A checkpoint is refused if its journal was written for another protocol.
 #[test]
 fn a_file_of_another_protocol_is_refused_even_under_the_same_name() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -368,7 +374,7 @@ fn too_little_memory_ends_a_search() {
     assert!(outcome.states < entry("pipelining").pinned as u64);
 }
 
-/// Visited set and waiting states, at the peak.
+/// Measures the peak memory of the visited set and the frontier.
 #[test]
 fn a_state_costs_few_bytes() {
     let entry = entry("pipelining");

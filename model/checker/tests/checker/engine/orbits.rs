@@ -1,4 +1,5 @@
-//! Three ways to count the states of a world without symmetry: by its orbits, by the engine, by stateright.
+//! Counts the states of a world without symmetry in three ways: by adding up its orbits, with the
+//! engine, and with stateright.
 
 use ringleader_checker::catalog::Entry;
 use ringleader_checker::engine::fingerprint::Width;
@@ -7,7 +8,7 @@ use ringleader_checker::protocol::Bounded;
 use stateright::{Checker, Model};
 use std::collections::HashSet;
 
-/// How many states there are without symmetry.
+/// Asserts that the three counts agree, and returns the number of states without symmetry.
 pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
     let world = entry.world();
     let representatives = each_state(&world);
@@ -18,14 +19,14 @@ pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
     assert_eq!(all.states, sum as u64, "{}", entry.name);
     let reference = entry.world_with_names().checker().threads(2).spawn_bfs().join();
     assert_eq!(reference.unique_state_count(), sum, "{}", entry.name);
-    // It counts the first state among what it generated.
+    // Stateright counts the initial state among the states that it generated.
     let steps = reference.state_count() as u64 - 1;
     assert_eq!(steps, all.transitions, "{}", entry.name);
     println!("{}: {} orbits, {sum} states, {steps} steps", entry.name, representatives.len());
     sum
 }
 
-/// Every packed state, by a search that compares whole states instead of fingerprints.
+/// Returns every state in packed form. The search compares whole states instead of fingerprints.
 pub(crate) fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
     let mut worker = model.worker(Width::Narrow);
     let mut known = HashSet::new();

@@ -1,17 +1,18 @@
-//! Two-phase commit, after the TLA+ specification of Lamport (Gray & Lamport, "Consensus on
-//! Transaction Commit", 2006, section 3), whose numbers of states are well known. Differences: none.
+//! Two-phase commit, exactly as in Lamport's TLA+ specification (Gray & Lamport, "Consensus on
+//! Transaction Commit", 2006, section 3), whose state counts are well known.
 //!
-//! Messages are a set; a resource manager may decide alone to abort until it prepared.
+//! The network is a set of messages. A resource manager may abort on its own until it has prepared.
 
 use ringleader_checker::packed::Packed;
 use stateright::{Model, Property};
 
-/// So many resource managers.
+/// The model, with the given number of resource managers.
 pub(crate) struct TwoPhaseCommit {
     pub(crate) managers: u8,
 }
 
-/// What a resource manager is doing; the order makes sorting a renaming.
+/// The state of a resource manager. States are ordered so that managers can be sorted for symmetry
+/// reduction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Manager {
     Working,
@@ -30,9 +31,10 @@ pub(crate) enum Coordinator {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     coordinator: Coordinator,
-    /// Commit and abort were announced.
+    /// Whether the commit message and the abort message have been sent, in that order.
     announced: [bool; 2],
-    /// By manager: what it does, whether it said that it is prepared, whether the coordinator heard.
+    /// For each manager: its state, whether it has reported that it is prepared, and whether the
+    /// coordinator has received that report.
     managers: Vec<(Manager, bool, bool)>,
 }
 
@@ -47,14 +49,15 @@ pub(crate) enum Action {
     ObeyAbort(usize),
 }
 
-/// Managers are interchangeable: sorted, they are the same.
+/// Returns the representative of a state. Managers are interchangeable, so it sorts them.
 pub(crate) fn sorted(state: &State) -> State {
     let mut state = state.clone();
     state.managers.sort_unstable();
     state
 }
 
-/// How many states a sorted one stands for: the arrangements of its managers.
+/// Returns the number of states that a sorted state represents, which is the number of distinct
+/// permutations of its managers.
 pub(crate) fn orbit_size(state: &State) -> u64 {
     let factorial = |n: usize| (1..=n as u64).product::<u64>();
     let groups = state.managers.chunk_by(|a, b| a == b);

@@ -22,8 +22,8 @@ impl World {
         })
     }
 
-    /// Notes whether an update places a replica, and whether its node lacks the room for all that it is then meant to hold. Call
-    /// it before the update is applied.
+    /// Records whether an update places a replica, and whether the chosen node lacks room for
+    /// everything that it would then hold. Must be called before the update is applied.
     pub(super) fn judge_placements(&mut self, update: &Update) {
         for record in &update.records {
             let Record::Group(id, Some(group)) = record else { continue };
@@ -42,7 +42,8 @@ impl World {
         }
     }
 
-    /// `CONTROL-11`: no group could trade a full disk for an unlimited one, and none is led from a full disk.
+    /// Checks `CONTROL-11`: no group still has a replica on a full disk that it could move to an
+    /// unlimited disk, and no leader is on a full disk.
     pub(in crate::control) fn has_left_full_disks(&self) -> bool {
         let is_full = |node: &NodeId| self.room(*node).spare_bytes == 0;
         self.groups.iter().all(|(&id, group)| {

@@ -1,13 +1,14 @@
-//! Where the groups of the control plane's model are, and whether that is balanced.
+//! The placement of groups on nodes in the control plane's model, and the check that it is
+//! balanced.
 
 use super::{Control, Group, World};
 use ringleader_core::control::{NodeState, State, Task};
 use ringleader_core::host::{GroupId, NodeId};
 
-/// The load, in percent, from which a node must give away a partition.
+/// The load, in percent, at or above which a node must give up a partition.
 const OVERLOADED: u32 = 80;
 
-/// The nodes of a group's voters in ascending order, and that of its leader.
+/// The nodes of a group's voters, in ascending order, and the node of its leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Placement {
     pub(super) nodes: Vec<NodeId>,
@@ -24,7 +25,8 @@ impl World {
         nodes
     }
 
-    /// The placement of a group that has three working storage replicas, and no task or other replica.
+    /// Returns a group's placement if the group is settled: it has three working storage replicas,
+    /// no other replica, and no task.
     fn settled(&self, id: GroupId, group: &Group) -> Option<Placement> {
         let (record, members) = (self.stored.groups.get(&id)?, group.log.members);
         let is_settled = record.task == Task::Idle
@@ -34,8 +36,9 @@ impl World {
         Some(Placement { nodes: self.voters(id), leader: group.leader.filter(|_| is_settled)? })
     }
 
-    /// Once a move has ended and no other is under way: the same cluster with a new planner, with the slots in
-    /// the order of their nodes, and with every counter at its first value.
+    /// Returns the same cluster in a normal form, if a move has just ended and no other is under
+    /// way. The result has a new planner, its slots are in the order of their nodes, and every
+    /// counter is reset.
     pub(in crate::control) fn restarted(&self, model: &Control) -> Option<Self> {
         let placements = self.groups.iter().map(|(&id, group)| self.settled(id, group));
         let origin = placements.collect::<Option<Vec<_>>>().filter(|it| *it != self.origin)?;
@@ -51,9 +54,9 @@ impl World {
         Some(world)
     }
 
-    /// `CONTROL-9`: no single move would put a replica into a zone with fewer of its group's, or would relieve an
-    /// overloaded node. Without load, none would even out the numbers of replicas or of leaders either. Moves to a
-    /// small disk are left out.
+    /// Checks `CONTROL-9`: no single move would spread a group's replicas more evenly over the
+    /// zones, or relieve an overloaded node. If there is no load, no move would even out the
+    /// numbers of replicas or of leaders either. Moves to a small disk are not considered.
     pub(in crate::control) fn is_balanced(&self) -> bool {
         let is_active = |node: &NodeId| self.stored.nodes[node].state == NodeState::Active;
         let usable = || {
@@ -93,7 +96,7 @@ impl World {
         })
     }
 
-    /// The voters of each group, for traces.
+    /// Describes the voters and the leader of each group, for traces.
     pub(in crate::control) fn in_words(&self) -> String {
         let describe = |(&id, group): (&GroupId, &Group)| {
             let voters: Vec<_> = self.voters(id).iter().map(|it| it.0.to_string()).collect();

@@ -1,4 +1,5 @@
-//! The faults of one node beside a crash: a read that has to wait, suspicion of another node, and a lost disk.
+//! The faults of a single node other than a crash: a storage read that has to wait, suspicion of
+//! another node, and a lost disk.
 
 use super::{Node, Scenario, World};
 use ringleader_core::dynamo::{
@@ -10,7 +11,8 @@ use std::cell::Cell;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A storage of which one read is pending, after so many others. The count is `None` once that has happened.
+/// A storage in which one read returns `Pending`. The cell counts the reads that succeed before it,
+/// and is `None` afterward.
 pub(super) struct Slow<'s>(pub(super) &'s mut MemoryStorage, pub(super) Cell<Option<u8>>);
 
 impl Slow<'_> {
@@ -46,7 +48,8 @@ impl Storage for Slow<'_> {
 }
 
 impl World {
-    /// Runs rounds of gossip in which a node hears from all others but these, until it suspects exactly them.
+    /// Runs gossip rounds in which a node hears from every node except those in `silent`, until it
+    /// suspects exactly those nodes.
     pub(super) fn suspect(&mut self, scenario: &Scenario, at: u8, silent: &[u8]) {
         let Node { peer, storage, .. } = Arc::make_mut(&mut self.nodes[usize::from(at)]);
         let is_right = |peer: &Peer| {
@@ -61,7 +64,8 @@ impl World {
                 peer.step(0, input, storage, outputs).expect("gossip reads nothing");
             };
             step(&Input::Timer(Timer::Gossip(0)), &mut outputs);
-            // The node's own heartbeats come back, which tells it nothing but that the sender is alive.
+            // Echo the node's own heartbeats back to it, so that it learns only that the sender is
+            // alive.
             let Some(Output::Send { envelope, .. }) = outputs.pop() else { break };
             for from in (0..scenario.nodes).filter(|it| !silent.contains(it)) {
                 step(&Input::Receive(NodeId(from.into()), envelope.clone()), &mut outputs);
@@ -79,7 +83,8 @@ impl World {
         *node = Node { peer, storage, synced: None, held: Vec::new() };
     }
 
-    /// The next layout, if a node has another store than the ring names.
+    /// Returns the next layout, if some node's store differs from the one that the ring lists for
+    /// it.
     pub(super) fn reconciled(&self) -> Option<Layout> {
         let configs = || self.nodes.iter().map(|node| node.peer.config());
         let ring = &self.layout.ring;

@@ -1,4 +1,5 @@
-//! When each property of a scenario tests something, and so which properties a scenario claims.
+//! The triggers of the Dynamo properties: the situations without which they hold trivially. These
+//! decide which properties a scenario claims.
 
 use super::World;
 use crate::Spec;
@@ -6,7 +7,7 @@ use crate::dynamo::scenario::{Call, Kind, Scenario, Setting};
 use crate::spec::Builder;
 use ringleader_core::dynamo::{Conflicts, Guarantee};
 
-/// Whether a property applies to a call under a setting.
+/// A predicate that says whether a property applies to a call under a setting.
 type Applies = fn(&Scenario, &Setting, &Call) -> bool;
 
 const NO_LOSS: Applies = |scenario, (table, _), call| {

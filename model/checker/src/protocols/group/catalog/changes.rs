@@ -1,4 +1,5 @@
-//! The models in which a membership change meets another change, a crash, a read or a leadership transfer.
+//! The models in which a membership change overlaps with another change, a crash, a read or a
+//! leadership transfer.
 
 use super::timed::{GAVE_WAY, IN_TURN as ONE_CANDIDATE};
 use super::{CALM, CALM_ONE_ENTRY, Entry, OWN_STEP, REPLACED, bounds, group};
@@ -12,34 +13,35 @@ use crate::world::node::Fsync;
 use ringleader_core::group::{AnnounceCommit, Change};
 use ringleader_core::ids::ReplicaId;
 
-/// Two of four leave, in either order.
+/// Two of four replicas leave, in either order.
 const TWO_OF_FOUR: Members = Members {
     outside: 0,
     plan: &[Change::Remove(ReplicaId(3)), Change::Remove(ReplicaId(2))],
     in_order: false,
     requests: 2,
 };
-/// Two of three leave, in either order.
+/// Two of three replicas leave, in either order.
 const TWO_OF_THREE: Members =
     Members { plan: &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))], ..TWO_OF_FOUR };
 /// The first leader of three replicas leaves.
 const FIRST_LEAVES: Members =
     Members { outside: 0, plan: &[Change::Remove(ReplicaId(0))], in_order: true, requests: 1 };
-/// The second leader does.
+/// The second leader of three replicas leaves.
 const SECOND_LEAVES: Members = Members { plan: &[Change::Remove(ReplicaId(1))], ..FIRST_LEAVES };
-/// A third replica joins two.
+/// A third replica joins a group of two.
 const THIRD_JOINS: Members =
     Members { outside: 1, plan: &[Change::Add(ReplicaId(2))], ..FIRST_LEAVES };
 
 const IN_TURN: Timed = Timed { in_turn: true, ..Timed::OFF };
 
-/// A group whose followers learn of a commit with the next append, as in the server.
+/// Returns a group with these membership changes. Its followers learn of a commit with the next
+/// append, as in the server.
 const fn changing(members: Members, terms: u64, commands: u8) -> GroupProtocol {
     let announce_commit = AnnounceCommit::WithNextAppend;
     GroupProtocol { announce_commit, members, ..group(terms, commands) }
 }
 
-/// A model without crashes, whose writes take no time.
+/// Returns a model without crashes, in which disk writes take no time.
 fn calm(
     title: (&'static str, &'static str),
     protocol: GroupProtocol,
@@ -59,7 +61,9 @@ pub(super) fn quick() -> Vec<Entry> {
         ..changing(members, 2, 1)
     };
     vec![
-        // The size of the bug of 2015. Each of the first two leaders needs a command before its change.
+        // These bounds are large enough for the bug in Raft's single-server membership changes that
+        // was found in 2015. Each of the first two leaders needs to commit a command before its
+        // change.
         calm(
             ("leave", "two leaders of four replicas remove different replicas"),
             GroupProtocol { replicas: 4, time: IN_TURN, ..changing(TWO_OF_FOUR, 3, 2) },

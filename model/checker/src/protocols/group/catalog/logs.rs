@@ -14,22 +14,23 @@ use crate::world::{State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
 use ringleader_core::ids::ReplicaId;
 
-/// Three replicas, a fourth joins, and the first leaves.
+/// A fourth replica joins a group of three, and then the first replica leaves.
 const JOIN_THEN_LEAVE: &[Change] = &[Change::Add(ReplicaId(3)), Change::Remove(ReplicaId(0))];
-/// A third replica joins two.
+/// A third replica joins a group of two.
 const ONE_JOINS: &[Change] = &[Change::Add(ReplicaId(2))];
-/// The same, but the add may be cancelled, or undone after it has finished.
+/// A third replica joins a group of two, but its addition may be canceled, or undone after it has
+/// finished.
 const JOINS_OR_NOT: &[Change] = &[Change::Add(ReplicaId(2)), Change::Remove(ReplicaId(2))];
-/// A log replica joins three.
+/// A log replica joins a group of three.
 const LOG_JOINS: &[Change] = &[Change::AddLog(ReplicaId(3))];
-/// Two of three leave.
+/// Two of three replicas leave.
 const ONE_STAYS: &[Change] = &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))];
-/// One of two leaves.
+/// The first of two replicas leaves.
 const ONE_LEAVES: &[Change] = &[Change::Remove(ReplicaId(0))];
-/// The other one does.
+/// The second of two replicas leaves.
 const OTHER_LEAVES: &[Change] = &[Change::Remove(ReplicaId(1))];
 
-/// A model whose writes take no time.
+/// Returns a model in which disk writes take no time.
 fn entry(
     name: &'static str,
     question: &'static str,
@@ -40,7 +41,7 @@ fn entry(
     Entry::new((name, question), protocol, bounds(crashes, Fsync::Immediate), unreachable)
 }
 
-/// Membership: one change at a time.
+/// Returns the models of membership changes that are made one at a time.
 pub(super) fn membership() -> Vec<Entry> {
     let members = |outside, plan| Members { outside, plan, in_order: true, requests: 2 };
     let join = GroupProtocol { replicas: 4, members: members(1, JOIN_THEN_LEAVE), ..group(1, 1) };
@@ -78,7 +79,8 @@ pub(super) fn membership() -> Vec<Entry> {
     ]
 }
 
-/// Beyond the `quick` tier: membership with a second term and a crash, pulling where logs conflict.
+/// Returns models for the `standard` tier: membership changes with a second term and a crash, and
+/// candidates that pull entries when logs conflict.
 pub(super) fn standard() -> Vec<Entry> {
     let members = Members { outside: 1, plan: JOIN_THEN_LEAVE, in_order: true, requests: 2 };
     let join = GroupProtocol { replicas: 4, members, ..group(2, 1) };
@@ -111,7 +113,7 @@ pub(super) fn standard() -> Vec<Entry> {
     ]
 }
 
-/// More terms, and crashes before a search for traps.
+/// Returns models with more terms, and searches for traps that allow a crash.
 pub(super) fn longer() -> Vec<Entry> {
     let joined = "liveness: a learner catches up and joins, if its leader does not crash";
     let repeating = GroupProtocol { heartbeats: true, ..with_learner(1, 1) };
@@ -130,14 +132,14 @@ pub(super) fn longer() -> Vec<Entry> {
     ]
 }
 
-/// A search for traps within so many terms and commands.
+/// Returns a search for traps with one crash, within these bounds on terms and commands.
 fn after_a_crash(name: &'static str, (terms, commands): (u64, u8)) -> Entry {
     let question = "liveness: a leader can be elected and commit after a crash";
     let protocol = super::with_reserve(terms, commands);
     Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[]) }
 }
 
-/// A third replica joins two whose logs are trimmed.
+/// Returns a group of two replicas with trimmed logs, which a third replica joins.
 const fn with_learner(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol {
         trim: Trim::BelowEveryCheckpoint,
@@ -146,8 +148,9 @@ const fn with_learner(terms: u64, commands: u8) -> GroupProtocol {
     }
 }
 
-/// A leader that was asked to take the learner in has committed that. There is one term: once the leader
-/// has crashed nothing is demanded.
+/// Returns whether the requested addition of the learner has been committed. Also true if no
+/// addition was requested, or if the leader has crashed, because the model has only one term and so
+/// no other leader can follow.
 fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
     let machines = world.nodes_of(state).into_iter().map(|node| &node.machine);
     let mut leaders = machines.filter(|it| it.is_leader());
@@ -155,7 +158,7 @@ fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
         || leaders.all(|it| it.voters().size() == 3 && it.members_index() <= it.commit())
 }
 
-/// Snapshots: logs begin later, and a learner gets the state.
+/// Returns the models in which logs are trimmed and a learner receives a snapshot.
 pub(super) fn snapshots() -> Vec<Entry> {
     let entry = |name, question, protocol, crashes, fsync, unreachable| {
         Entry::new((name, question), protocol, bounds(crashes, fsync), unreachable)
@@ -180,7 +183,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
     ]
 }
 
-/// Log replicas, and disks that are lost.
+/// Returns the models of log replicas and of disk loss.
 pub(super) fn log_replicas() -> Vec<Entry> {
     let third_is_a_log =
         |terms, commands| GroupProtocol { log_replicas: 0b100, ..group(terms, commands) };
@@ -212,7 +215,8 @@ pub(super) fn log_replicas() -> Vec<Entry> {
     ]
 }
 
-/// Repairs and traps at larger bounds, named like the rows of [`crate::protocols::group::catalog::ladder`].
+/// Returns the models of repairs and the searches for traps at larger bounds. They are named like
+/// the models in [`crate::protocols::group::catalog::ladder`].
 pub(super) fn deep() -> Vec<Entry> {
     let row = |name, (replicas, terms, commands)| {
         let announce_commit = AnnounceCommit::WithNextAppend;
@@ -229,19 +233,20 @@ pub(super) fn deep() -> Vec<Entry> {
     ]
 }
 
-/// The first replica may lose its disk at any time, and is repaired.
+/// Returns a group whose first replica may lose its disk at any time, and is then repaired.
 fn repaired(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol { mortal: 0b001, after_loss: AfterLoss::Repaired, ..group(terms, commands) }
 }
 
-/// The last two terms are in reserve: one campaign finds out what is lacking, the next one wins, and
-/// needs no command to commit something.
+/// Returns whether the last two terms, which are the reserve, are still unused. A candidate needs
+/// one campaign to find out which entries it lacks, and a second to win. It needs no reserve
+/// command to commit, because it appends an empty entry.
 fn is_well_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
     let terms = world.protocol().terms - 1;
     world.nodes_of(state).iter().all(|node| node.machine.term().0 < terms)
 }
 
-/// Session tokens: reads that name what their client has seen.
+/// Returns the models of session tokens, with which a read says what its client has already seen.
 pub(super) fn sessions() -> Vec<Entry> {
     let reader =
         |clients| GroupProtocol { clients, time: Timed { peeks: 3, ..Timed::OFF }, ..group(2, 2) };
@@ -256,14 +261,15 @@ pub(super) fn sessions() -> Vec<Entry> {
     ]
 }
 
-/// Commands that are sent again, and more log replicas.
+/// Returns the models with retried commands, and those with log replicas in larger groups.
 pub(super) fn wider() -> Vec<Entry> {
     let again = GroupProtocol { retries: 2, ..group(2, 1) };
     let one = "a command that is sent again, to another leader too; its session expires";
     let two = GroupProtocol { retries: 1, ..group(2, 2) };
     let two_question = "two sessions: a command of either is sent again, or both expire";
     let members = Members { outside: 1, plan: LOG_JOINS, in_order: true, requests: 1 };
-    // If every replica may campaign, these two have many times as many states.
+    // Fix the order of leaders in the next two models. If every replica could campaign, they would
+    // have many times as many states.
     let time = Timed { in_turn: true, ..Timed::OFF };
     let joins = GroupProtocol { replicas: 4, log_replicas: 0b1000, members, time, ..group(2, 2) };
     let joins_question = "a log replica joins three storage replicas; two crashes";
@@ -277,27 +283,32 @@ pub(super) fn wider() -> Vec<Entry> {
     ]
 }
 
-/// No crash either.
+/// The unreachable actions and marks of `NO_CONFLICT`, for a model that also has no crash.
 const NO_CRASH: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
 
-/// Writes are durable at once, and one leader's entries meet no other's.
+/// The actions and marks that are unreachable when writes are durable at once and no two leaders'
+/// entries conflict.
 const NO_CONFLICT: [&str; 4] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
-/// Nor is there a second leader.
+/// The unreachable actions and marks of `NO_CRASH`, for a model that also has only one term, and so
+/// no second leader.
 const ONE_TERM: [&str; 7] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED];
-/// Nor, with two replicas, can one candidate win against another.
+/// The actions and marks that are unreachable with one term, two voters and writes that are durable
+/// at once. With two voters, a candidate cannot win against a rival.
 const ONE_TERM_OF_TWO: [&str; 7] =
     [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED, GAVE_WAY];
-/// The same with writes that take time, and no crash.
+/// Like `ONE_TERM_OF_TWO`, but for a model with slow disks and no crash.
 const SLOW_TERM_OF_TWO: [&str; 6] = [CRASH, LOST_WRITE, REPLACED, "hear", DEPOSED, GAVE_WAY];
 const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
 const DEPOSED: &str = "a leader was deposed with open requests";
 
-/// No read waits for others to confirm that its leader still leads.
+/// Returns whether no leader is still waiting for its followers to confirm its leadership for a
+/// read.
 fn has_read(world: &World<GroupProtocol>, state: &State) -> bool {
     world.nodes_of(state).iter().all(|node| !node.machine.has_open_round())
 }
 
-/// The group has a leader and has settled; or the change is made, and every remaining member has the whole log.
+/// Returns whether the group has settled under a leader, or the membership change has been made and
+/// every remaining member has applied the whole log.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     is_settled(&nodes) || is_changed(&nodes)

@@ -1,6 +1,6 @@
 //! The Raft models by name, with their bounds. `model/specs/pins.txt` has their numbers of states.
 //!
-//! A check for traps demands that one of these goals stays reachable:
+//! A search for traps checks that one of these goals remains reachable from every state:
 //!
 //! * `PROGRESS-1`: a leader has committed in its own term, and every replica has applied its log;
 //! * `PROGRESS-2`: a connected majority has a leader, or in the other protocols, a request gets a response;
@@ -20,7 +20,7 @@ use crate::world::node::Fsync;
 use crate::world::{Bounds, State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
 
-/// Every fsync a step of its own, with at most two on their way on one node.
+/// Makes each fsync a separate step, with at most two pending per node.
 pub(crate) const OWN_STEP: Fsync = Fsync::OwnStep { pending_max: 2 };
 
 pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
@@ -52,18 +52,19 @@ pub(crate) const fn bounds(crashes: u8, fsync: Fsync) -> Bounds {
     Bounds { crashes, fsync, collect: true, symmetry: true }
 }
 
-/// Needs a crash.
+/// An action that is reachable only if nodes may crash.
 pub(crate) const CRASH: &str = "crash";
 pub(crate) const LOST_WRITE: &str = "a crash lost a write on its way";
-/// Need writes that take time.
+/// An action that is reachable only if disk writes take time, as is the mark `LATE_LEADER`.
 const PERSIST: &str = "persist";
 const LATE_LEADER: &str = "an entry was committed before the leader's own write";
-/// Needs two entries at one index.
+/// A mark that is reachable only if two different entries can have the same index.
 pub(crate) const REPLACED: &str = "a follower replaced conflicting entries";
-/// What no world without crashes and slow disks reaches.
+/// The actions and marks that are unreachable without crashes and slow disks.
 pub(crate) const CALM: [&str; 4] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER];
 pub(crate) const CALM_ONE_ENTRY: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
-/// No client sends a request, so every log stays empty.
+/// The actions and marks that are unreachable if, in addition, no client sends a request, so that
+/// every log stays empty.
 const CALM_NO_ENTRY: [&str; 8] = [
     CRASH,
     LOST_WRITE,
@@ -74,7 +75,8 @@ const CALM_NO_ENTRY: [&str; 8] = [
     "a follower objected to an append",
     "a leader was deposed with open requests",
 ];
-/// One term: no leader is deposed, and no entries conflict.
+/// The actions and marks that are unreachable in a model with one term and no crashes or slow
+/// disks. No leader is deposed, and no entries conflict.
 const CALM_ONE_TERM: [&str; 7] = [
     CRASH,
     LOST_WRITE,
@@ -85,7 +87,7 @@ const CALM_ONE_TERM: [&str; 7] = [
     "a leader was deposed with open requests",
 ];
 
-/// The models of the `quick` tier, in the order in which they are run.
+/// Returns the models of the `quick` tier, in the order in which they run.
 #[must_use]
 pub fn quick() -> Vec<Entry> {
     [
@@ -103,7 +105,8 @@ pub fn quick() -> Vec<Entry> {
     .collect()
 }
 
-/// The models of the `standard` tier that are no rows of [`crate::protocols::group::catalog::ladder`].
+/// Returns the models of the `standard` tier, except those in
+/// [`crate::protocols::group::catalog::ladder`].
 #[must_use]
 pub fn standard() -> Vec<Entry> {
     logs::standard()
@@ -113,16 +116,18 @@ pub fn standard() -> Vec<Entry> {
         .chain(logs::longer())
         .chain(timed::standard())
         .chain(timed::of_five())
-        // The default check of the refinement takes this one, and knows it by its whole number of states.
+        // Leave `pull-and-lead` unreduced. The default refinement check uses this model, and relies
+        // on its unreduced state count.
         .map(|it| if it.name == "pull-and-lead" { it } else { it.reduced() })
         .collect()
 }
 
-/// Those of the `deep` tier that are no such rows.
+/// Returns the models of the `deep` tier, except those in `ladder`.
 #[must_use]
 pub fn deep() -> Vec<Entry> {
     let only_crashes = &[LOST_WRITE, PERSIST, LATE_LEADER];
-    // With the bounds of their standard models, these three take too long to exhaust.
+    // The next three models get smaller bounds than their `standard` versions, because they would
+    // otherwise take too long to explore.
     let mut lease = by_anybody("lease-full-any", "lease-full", &CALM);
     lease.protocol.reads = 1;
     let mut evidence = by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_NO_ENTRY);
@@ -133,7 +138,8 @@ pub fn deep() -> Vec<Entry> {
     logs::deep().into_iter().chain([lease, evidence, pull, log_joins]).map(Entry::reduced).collect()
 }
 
-/// The standard model called `in_turn`, without its order of leaders. It has what symmetry its protocol allows.
+/// Returns a variant of the `standard` model named `in_turn` in which leaders may come in any
+/// order. Symmetry reduction is on, as far as the protocol allows it.
 fn by_anybody(name: &'static str, in_turn: &str, unreachable: &'static [&'static str]) -> Entry {
     let entry = standard().into_iter().find(|it| it.name == in_turn);
     let mut entry = entry.expect("it is a model of the standard tier");
@@ -143,7 +149,8 @@ fn by_anybody(name: &'static str, in_turn: &str, unreachable: &'static [&'static
     Entry::new((name, question), entry.protocol, entry.bounds, unreachable)
 }
 
-/// A single replica sends no messages and has no rival.
+/// The actions and marks that are unreachable with a single replica, which sends no messages and
+/// has no rival.
 const ALONE: [&str; 7] = [
     "deliver",
     "hear",
@@ -154,7 +161,7 @@ const ALONE: [&str; 7] = [
     "a candidate gave way to a leader of its term",
 ];
 
-/// Every fsync is a step of its own.
+/// Returns the models in which each fsync is a separate step.
 fn with_slow_disks() -> Vec<Entry> {
     vec![
         Entry::new(
@@ -190,7 +197,7 @@ fn with_slow_disks() -> Vec<Entry> {
     ]
 }
 
-/// Every write is durable within the step that issues it.
+/// Returns the models in which every write is durable within the step that issues it.
 fn with_calm_disks() -> Vec<Entry> {
     let calm = bounds(0, Fsync::Immediate);
     let plain = |name, question, protocol| Entry::new((name, question), protocol, calm, &CALM);
@@ -237,7 +244,8 @@ fn with_calm_disks() -> Vec<Entry> {
     ]
 }
 
-/// A group that repeats itself, with one more term and one more command than these.
+/// Returns a group for a search for traps. Its leaders send heartbeats, and it has one term and one
+/// command in reserve beyond the given bounds.
 const fn with_reserve(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol {
         heartbeats: true,
@@ -249,7 +257,8 @@ const fn with_reserve(terms: u64, commands: u8) -> GroupProtocol {
 const LED: Goal<GroupProtocol> =
     Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds };
 
-/// A leader has committed in its own term, and every replica has applied the leader's whole log.
+/// Returns whether a leader has committed in its own term, and every replica has applied that
+/// leader's whole log.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let leads_well = |leader: &&&crate::world::node::Node<GroupProtocol>| {
@@ -265,7 +274,7 @@ fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     nodes.iter().any(|node| leads_well(&node))
 }
 
-/// The last term and the last command are in reserve.
+/// Returns whether the last term and the last command, which are the reserve, are still unused.
 fn is_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
     let protocol = world.protocol();
     let terms = world.nodes_of(state).iter().all(|node| node.machine.term().0 < protocol.terms);

@@ -11,24 +11,27 @@ use crate::world::node::Fsync;
 use ringleader_core::group::{AnnounceCommit, AtElection, Change, Drift, Lease, Timing};
 use ringleader_core::ids::{ReplicaId, Tick};
 
-/// A clock may be twice as fast as another, the factor of a drift of 1/3; no node is paused.
+/// Free-running clocks without pauses. One clock may be twice as fast as another, which corresponds
+/// to a drift of 1/3.
 pub(crate) const FREE: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
-/// The same, and a leader that may read under its lease may be paused once.
+/// Like `FREE`, but a leader that may read under its lease can be paused once.
 const PAUSED: Clocks = Clocks::Free { fastest: 2, pauses: 1, longest: 7 };
-/// Clocks that agree, for what is no question of their rates.
+/// Clocks that all run at the same rate, for models in which drift does not matter.
 const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
 
-/// A lease for clocks that may be off by `1 / of`.
+/// Returns timing rules with a lease of `span` ticks, which assumes a clock drift of at most
+/// `1 / of`.
 pub(crate) const fn lease(span: u64, of: u64) -> Timing {
     let drift = Drift { parts: 1, of };
     let lease = Lease { span: Tick(span), drift };
     Timing { evidence: None, quorum_timeout: None, lease: Some(lease), promise: None }
 }
 
-/// A lease of 3, a wait of 6, clocks of which one may be twice as fast as another.
+/// A lease of 3 ticks and a wait of 6, with clocks of which one may be twice as fast as another.
 const LEASES: Timed = Timed { timing: lease(3, 3), clocks: FREE, rounds: 1, ..Timed::OFF };
 
-/// A heartbeat each tick, evidence for 2, a campaign after 3 to 6, no quorum for 3.
+/// Prompt clocks with a heartbeat on every tick, a pre-vote window of 2 ticks, an election timeout
+/// of 3 to 6 ticks, and a check-quorum timeout of 3 ticks.
 const PROMPT: Timed = Timed {
     timing: Timing {
         evidence: Some(Tick(2)),
@@ -44,7 +47,8 @@ const PROMPT: Timed = Timed {
     ..Timed::OFF
 };
 
-/// Two replicas join one, so that the last majority may do without the first.
+/// Two replicas join a group of one, so that a majority of the final group need not include the
+/// first replica.
 const TWO_JOIN: Members = Members {
     outside: 2,
     plan: &[Change::Add(ReplicaId(1)), Change::Add(ReplicaId(2))],
@@ -52,7 +56,7 @@ const TWO_JOIN: Members = Members {
     requests: 2,
 };
 
-/// A log replica joins two that hold a state.
+/// A log replica joins two storage replicas.
 const LOG_JOINS: Members =
     Members { outside: 1, plan: &[Change::AddLog(ReplicaId(2))], in_order: true, requests: 1 };
 
@@ -61,7 +65,7 @@ const fn timed(terms: u64, commands: u8, reads: u8, time: Timed) -> GroupProtoco
     GroupProtocol { reads, announce_commit, time, ..group(terms, commands) }
 }
 
-/// Followers learn of each commit at once.
+/// Returns a group with these time settings, whose followers learn of each commit at once.
 const fn group_at(terms: u64, commands: u8, time: Timed) -> GroupProtocol {
     GroupProtocol { time, ..group(terms, commands) }
 }
@@ -70,18 +74,21 @@ fn plain(name: &'static str, question: &'static str, protocol: GroupProtocol) ->
     Entry::new((name, question), protocol, bounds(0, Fsync::Immediate), &CALM_ONE_ENTRY)
 }
 
-/// Where replicas campaign in turn, or links are cut, names matter.
+/// Bounds without symmetry reduction. Replicas are not interchangeable if they campaign in turn or
+/// if links are cut.
 const NAMED: Bounds = Bounds { symmetry: false, ..bounds(0, Fsync::Immediate) };
-/// Where clocks are prompt, what is said again matters too: it is heard again.
+/// Bounds for prompt clocks, which keep obsolete messages. Even a repeated message matters there,
+/// because it shows the receiver that the sender is still alive.
 const ON_TIME: Bounds = Bounds { collect: false, ..NAMED };
 
-/// One campaigns in each term, and so none gives way.
+/// A mark that is unreachable if each term has only one candidate.
 pub(super) const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
 pub(super) const IN_TURN: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY];
 pub(super) const IN_TURN_ONE_ENTRY: [&str; 6] =
     [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY, REPLACED];
 pub(super) const IN_TURN_CRASH: [&str; 5] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, GAVE_WAY];
-/// No client sends a request, and the run ends with the second campaign.
+/// The actions and marks that are unreachable if no client sends a request and the run ends with
+/// the second campaign.
 const ON_TIME_ONLY: [&str; 10] = [
     CRASH,
     LOST_WRITE,
@@ -103,7 +110,8 @@ pub(super) fn quick() -> Vec<Entry> {
         .collect()
 }
 
-/// Leases at the full bounds, and together with what else there is.
+/// Returns the models of the `standard` tier: leases at the full bounds, and leases combined with
+/// other features.
 pub(super) fn standard() -> Vec<Entry> {
     let in_turn = Timed { in_turn: true, ..LEASES };
     let paused = Timed { clocks: PAUSED, ..in_turn };
@@ -148,7 +156,7 @@ pub(super) fn standard() -> Vec<Entry> {
 
 fn leases() -> Vec<Entry> {
     let in_turn = Timed { in_turn: true, ..LEASES };
-    // A lease of 3 has 1,380,122 states, too many for this tier.
+    // With a lease of 3 ticks, the model has 1,380,122 states, which is too many for this tier.
     let paused = Timed { timing: lease(2, 3), clocks: PAUSED, ..in_turn };
     vec![
         plain(
@@ -186,7 +194,7 @@ fn leases() -> Vec<Entry> {
     ]
 }
 
-/// Replicas whose configurations differ.
+/// Returns a model whose replicas are configured differently: only the first has leases turned on.
 fn unlike() -> Entry {
     let timing = Timing { promise: Some(Tick(6)), ..LEASES.timing };
     let protocol = timed(2, 1, 0, Timed { timing, in_turn: true, ..LEASES });
@@ -206,7 +214,8 @@ fn hand_overs() -> Vec<Entry> {
     let peeks = Timed { peeks: 1, ..Timed::OFF };
     vec![
         Entry {
-            // With its own disk late, a leader could give way before it has answered.
+            // Use slow disks, because a leader whose own write is late could transfer its
+            // leadership before it has answered the client.
             bounds: Bounds { fsync: Fsync::OwnStep { pending_max: 1 }, ..NAMED },
             ..plain("transfer", "leadership transfer under a lease", timed(2, 1, 0, transfers))
         },
@@ -214,7 +223,7 @@ fn hand_overs() -> Vec<Entry> {
     ]
 }
 
-/// Evidence for a tick, and one poll in each term.
+/// A pre-vote window of one tick, and one pre-vote per term.
 const POLLED: Timed = Timed {
     timing: Timing { evidence: Some(Tick(1)), quorum_timeout: None, lease: None, promise: None },
     clocks: STEADY,
@@ -230,7 +239,8 @@ const fn on_time(terms: u64) -> GroupProtocol {
     }
 }
 
-/// Two of five always hear the leader and are heard, so that it leads to the end.
+/// The actions, marks and properties that are unreachable in `churn-of-five`. Two of the five
+/// replicas always stay connected to the leader in both directions, so it is never deposed.
 const ONE_LEADER: [&str; 12] = [
     CRASH,
     LOST_WRITE,
@@ -246,7 +256,7 @@ const ONE_LEADER: [&str; 12] = [
     "two leaders at once, in different terms",
 ];
 
-/// Evidence among five replicas, for the `standard` tier.
+/// Returns the models of the pre-vote window with five replicas, for the `standard` tier.
 pub(super) fn of_five() -> Vec<Entry> {
     let in_turn = Timed { in_turn: true, ..POLLED };
     vec![
@@ -298,7 +308,8 @@ fn evidence() -> Vec<Entry> {
     ]
 }
 
-/// What goes wrong beyond the assumptions.
+/// Returns the models that must fail, which show what goes wrong if the assumptions about clocks do
+/// not hold.
 fn must_fail() -> Vec<Entry> {
     let short = Timed { timing: lease(3, 7), in_turn: true, ..LEASES };
     vec![
