@@ -1,5 +1,6 @@
-//! What decoding the content of a native request allocates. The frames around it are measured in
-//! `impl/wire/tests/wire/hostile.rs`; see `docs/internals/decisions/storage.md`.
+//! Measures how much memory is allocated while the content of a native request is decoded. The
+//! frames around the content are measured in `impl/wire/tests/wire/hostile.rs`; see
+//! `docs/internals/decisions/storage.md`.
 
 use ringleader_api::native::{self, NativeRequest};
 use ringleader_item::{
@@ -13,7 +14,8 @@ fn encoded(request: &NativeRequest) -> Vec<u8> {
     codec::encode(request, COMMAND_LENGTH_MAX).unwrap()
 }
 
-/// Demands that decoding allocates at most 1 MiB and 16 times the bytes; the error, if there is one.
+/// Decodes `bytes`, and asserts that the peak allocation is at most 1 MiB plus 16 times their
+/// length. Returns the decoding error, if there is one.
 fn check<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<String> {
     let mut error = None;
     let decode = || match native::decoding(|| codec::decode::<T>(bytes, COMMAND_LENGTH_MAX)) {
@@ -25,7 +27,8 @@ fn check<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<String> {
     error
 }
 
-/// A value of a hundred parts is taken, one of 10,000 is refused, and none exceeds the bound.
+/// Decodes values of growing size. Asserts that a value of 100 parts is accepted, that a value of
+/// 10,000 parts is refused, and that no size exceeds the allocation bound.
 fn check_growing<T: serde::de::DeserializeOwned, V: serde::Serialize>(make: impl Fn(usize) -> V) {
     let errors = [100, 300, 900, 3_000, 5_000, 10_000]
         .map(|parts| check::<T>(&codec::encode(&make(parts), COMMAND_LENGTH_MAX).unwrap()));

@@ -1,10 +1,10 @@
-//! What audit records say about changes, and the warnings about a policy.
+//! Tests how audit records describe changes, and the warnings about a policy.
 
 use crate::cluster::{Cluster, eventually, until};
 use serde_json::{Value, json};
 use std::fs;
 
-/// The parameters in the record of an event.
+/// Waits for an audit record of `event`, and returns the record's request parameters.
 fn recorded(cluster: &Cluster, event: &str) -> Value {
     eventually(|| {
         let files = fs::read_dir(cluster.path("data-0/audit")).unwrap();

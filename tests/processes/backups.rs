@@ -1,4 +1,5 @@
-//! `ringleader backup`: the loss of a cluster, damage, and copies. `make_archive_fixture.py` describes the fixture.
+//! Tests `ringleader backup`: restoring after the loss of a cluster, damaged archives, and copies
+//! of an archive. `make_archive_fixture.py` describes the fixture.
 
 use crate::cluster::{Cluster, eventually, unpack_fixture, until};
 use crate::members::KEYS;
@@ -10,7 +11,7 @@ use std::process::Command;
 
 const ARCHIVE: &str = "archive = \"archive\"\n";
 
-/// One node, with an archive of format version 1 beside it.
+/// Configures one node, and unpacks an archive of format version 1 next to it.
 fn with_fixture(settings: &str) -> Cluster {
     let cluster = Cluster::new(1, settings);
     unpack_fixture("archive-v1", &cluster.path(""));
@@ -44,7 +45,7 @@ fn values(cluster: &Cluster, path: &str) -> String {
     )
 }
 
-/// The last file in a folder of a table's backup or series.
+/// Returns the path of the last file in the folder `part` of a table's backup or series.
 fn last_file(cluster: &Cluster, table: &str, kind: &str, part: &str) -> PathBuf {
     let list = cluster.run(&format!("backup list --archive archive --table {table} --json")).1;
     let list: Value = serde_json::from_str(&list).unwrap();
@@ -54,7 +55,7 @@ fn last_file(cluster: &Cluster, table: &str, kind: &str, part: &str) -> PathBuf 
     fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).max().unwrap()
 }
 
-/// Damages a file, or undoes that.
+/// Flips the last bit of a file to damage it. A second call undoes the damage.
 fn flip(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
@@ -110,7 +111,8 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
     put("users", r#"{"conflicts": "last-write-wins-per-attribute"}"#);
     put("users/ann", r#"{"age": 30, "town": "Oslo"}"#);
     put("carts/deleted?w=3", "old");
-    // The third node misses these writes, and then is one of the two that the backup reads.
+    // The third node misses these writes. It is later one of the two nodes that the backup reads
+    // from.
     drop(third);
     lost.route(0, "DELETE /kv/carts/deleted").unwrap();
     for value in ["milk", "eggs"] {
@@ -251,7 +253,7 @@ fn an_archive_that_is_not_mounted_is_not_created_again() {
     let refused =
         cluster.ask(0, "CreateBackup", &json!({"TableName": "orders", "BackupName": "second"}));
     assert!(refused.unwrap_err().contains("ringleader-archive is missing"));
-    // The operator gives the old archive up.
+    // The operator abandons the old archive by creating a new marker file.
     fs::write(cluster.path("archive/ringleader-archive"), "").unwrap();
     backup(&cluster, "create orders", 0, "has 2 items");
 }
@@ -280,13 +282,14 @@ fn a_table_whose_history_is_damaged_is_copied_again_before_its_deletion() {
     });
     eventually(|| cluster.ask(0, "Scan", &json!({"TableName": "again"})));
     assert_eq!(ids(&cluster, "again", None), "a misfit");
-    // No late put of the first attempt can replace this file.
+    // This file's name is specific to the new attempt, so a late put from the first attempt cannot
+    // overwrite it.
     let last = |folder| fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).max().unwrap();
     let file = last(last(cluster.path("archive/backups")).join("data"));
     assert!(file.file_name().unwrap().to_str().unwrap().starts_with("000000000000-"), "{file:?}");
 }
 
-/// The fixture holds the system backup that the previous test leaves.
+/// The fixture contains the system backup that the previous test creates.
 #[test]
 fn a_stored_backup_of_a_later_attempt_is_verified_and_restored() {
     let cluster = Cluster::new(1, ARCHIVE);
@@ -362,13 +365,15 @@ fn enable_recovery(cluster: &Cluster, table: &str) {
     eventually(|| latest_time(cluster, table).ok_or("there is no window".to_owned()));
 }
 
-/// Brings the archive of a table up to date.
+/// Returns the latest restorable time of a table. The request also brings the table's archive up to
+/// date.
 fn latest_time(cluster: &Cluster, table: &str) -> Option<f64> {
     let described = cluster.call(0, "DescribeContinuousBackups", &json!({"TableName": table}));
     described["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]["LatestRestorableDateTime"].as_f64()
 }
 
-/// Waits until the present can be restored, and returns it.
+/// Waits until the table can be restored to the current time, and returns its latest restorable
+/// time.
 fn await_present(cluster: &Cluster, table: &str) -> f64 {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
     eventually(|| {
@@ -393,12 +398,13 @@ fn by_default_all_tables_are_restored_to_one_time() {
         lost.call(0, "TransactWriteItems", &json!({"TransactItems": puts}));
     };
     transfer("a");
-    // The common time stays two seconds behind a look at an idle table.
+    // The common restore time of the tables lags two seconds behind the last check of an idle
+    // table.
     std::thread::sleep(std::time::Duration::from_millis(2_100));
     for table in ["debit", "credit", "debit"] {
         await_present(&lost, table);
     }
-    // The cluster is nearly always lost before `credit` has another round.
+    // In nearly every run, the cluster is lost before `credit` archives another round.
     let round = last_file(&lost, "credit", "series", "rounds");
     transfer("b");
     await_present(&lost, "debit");
@@ -419,8 +425,9 @@ fn by_default_all_tables_are_restored_to_one_time() {
     assert_eq!(ids(&new, "newest", None), "a b");
 }
 
-/// The fixture is the archive of a cluster at commit ff9296d7. Both tables got the transactions 0 to 29, but the history
-/// of `debit` broke off after the first ten, and the cluster was lost during that table's new copy.
+/// The fixture is the archive of a cluster at commit ff9296d7. Transactions 0 to 29 wrote to both
+/// tables, but the archived history of `debit` ends after the first ten. The cluster was lost while
+/// that table was being copied again.
 #[test]
 fn a_table_whose_history_has_a_gap_is_not_taken_for_idle() {
     let cluster = &Cluster::new(1, ARCHIVE);
@@ -431,7 +438,8 @@ fn a_table_whose_history_has_a_gap_is_not_taken_for_idle() {
     restore(cluster, "--table credit --newest --as newest --no-settings", 0, "30 items");
 }
 
-/// Restores all tables, and returns one member of each table's row.
+/// Restores all tables, and returns the field `member` of the JSON report for each table, by table
+/// name.
 fn restored(cluster: &Cluster, member: &str) -> Value {
     let endpoint = cluster.endpoint(0);
     let (code, said) =
@@ -460,7 +468,7 @@ fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
     assert_eq!(restored(&new, "may_split"), json!({"orders": false, "plain": true}));
 }
 
-/// The fixture `archive-replicas` is the archive that this test leaves.
+/// The fixture `archive-replicas` is a copy of the archive that this test creates.
 #[test]
 fn a_restored_replica_of_a_global_table_says_that_it_no_longer_replicates() {
     let [east, west] = regions::configure("http", ARCHIVE);
@@ -574,7 +582,8 @@ fn an_archive_moves_without_a_gap_and_a_damaged_round_spares_earlier_times() {
     cluster.edit(0, "archive = \"archive\"", "archive = \"moved\"");
     let node = cluster.start(0, &[]);
     await_present(cluster, "orders");
-    // A node that still has the old setting may lead again, and must not take the later rounds for lost.
+    // A node that still has the old setting may become leader again. It must not conclude that the
+    // later rounds are lost.
     node.stop();
     cluster.edit(0, "archive = \"moved\"", "archive = \"archive\"");
     let node = cluster.start(0, &[]);
@@ -605,7 +614,7 @@ fn an_archive_moves_without_a_gap_and_a_damaged_round_spares_earlier_times() {
     let mut rounds: Vec<_> =
         fs::read_dir(series.join("rounds")).unwrap().map(|it| it.unwrap().path()).collect();
     rounds.sort();
-    // The search for the early time begins in the middle.
+    // Damage the rounds in the middle, where the search for the early time begins.
     rounds[rounds.len() / 2 - 1..rounds.len() / 2 + 3].iter().for_each(|it| flip(it));
     assert_eq!(restore(early, "early"), "a");
 }

@@ -1,4 +1,4 @@
-//! A router's cache in front of a real node.
+//! Tests the cache of a router that runs in front of a real node.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use rustix::process::{Signal, kill_process};
@@ -15,7 +15,7 @@ struct Cached {
 }
 
 impl Cached {
-    /// A node with the table `items`, and a router whose cache has this TTL.
+    /// Starts a node with the table `items`, and a router whose cache has the given TTL.
     fn new(settings: &str, ttl: u64) -> Self {
         let mut cluster = Cluster::new(1, settings);
         let node = cluster.start(NODE, &["--bootstrap"]);
@@ -37,7 +37,8 @@ impl Cached {
         self.call(at, "PutItem", json!({"Item": item(value)}));
     }
 
-    /// The value that a get, a batch and a query all find through the router.
+    /// Reads the item through the router with a get, a batch get and a query. Asserts that all
+    /// three agree, and returns the value.
     #[track_caller]
     fn read(&self) -> Value {
         let got = self.call(ROUTER, "GetItem", json!({"Key": key()}))["Item"].clone();
@@ -194,13 +195,14 @@ fn a_new_table_has_nothing_of_its_namesake() {
     it.cluster.create_table_at(ROUTER, "items");
     assert_eq!(it.read(), Value::Null);
 
-    // The router also learns of a table that was replaced elsewhere, long before the TTL.
+    // If the table is replaced through another node, the router notices long before the TTL
+    // expires.
     it.put(ROUTER, "old");
     it.call(NODE, "DeleteTable", json!({}));
     it.cluster.create_table_at(NODE, "items");
     until(|| it.cluster.call(ROUTER, "GetItem", &get) == json!({}));
 
-    // It learns at once when a client changes the new table through it.
+    // The router notices immediately if a client changes the new table through the router itself.
     it.put(ROUTER, "old");
     it.call(NODE, "DeleteTable", json!({}));
     it.cluster.create_table_at(NODE, "items");

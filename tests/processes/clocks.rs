@@ -1,4 +1,4 @@
-//! Nodes and whole clusters whose time of day is a year off.
+//! Tests nodes and whole clusters whose wall clocks are wrong by a year.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use crate::regions::{self, has, song};
@@ -43,7 +43,7 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
 
     let _last = start(2, YEAR_MS);
     put(2, "wrong from the start".to_owned());
-    // Each node in turn, so also the leader.
+    // Change the clock of each node in turn, so that the leader is included.
     for id in [2, 1, 0] {
         for (number, offset_ms) in [(2, -YEAR_MS), (3, YEAR_MS), (4, 0)] {
             set_clock(&cluster, id, number, offset_ms);
@@ -97,7 +97,7 @@ fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it
     cluster.call(1, "PutItem", &put);
 }
 
-/// Starts two of three nodes with their clocks so far ahead.
+/// Starts two of the three nodes, with their clocks ahead by `offsets_ms`.
 fn start_two(cluster: &Cluster, offsets_ms: [i64; 2]) -> [Node; 2] {
     [0, 1].map(|id| {
         set_clock(cluster, id, 1, offsets_ms[id]);
@@ -156,7 +156,7 @@ fn accepting_the_time_lets_items_expire_after_a_stop_of_ninety_days() {
     until(|| (0..3).all(|id| saved(id).exists()));
     drop(nodes);
     let _nodes = [0, 1, 2].map(|id| {
-        // The machine has been off.
+        // Change the saved boot id, as if the machine had been switched off.
         let text = std::fs::read_to_string(saved(id)).unwrap();
         std::fs::write(saved(id), text.replace("\"boot\":\"", "\"boot\":\"earlier ")).unwrap();
         set_clock(&cluster, id, 1, 90 * 86_400_000);
@@ -208,9 +208,10 @@ fn a_policy_with_a_time_allows_nothing_while_the_nodes_dispute_the_time() {
     let is_refused = || {
         cluster.ask(0, "GetItem", &get).is_err_and(|it| it.contains("A policy depends on the time"))
     };
-    // The root goes by the node's own replica, which may not have applied the policy again yet.
+    // The root group checks against the node's own replica, which may not have reapplied the policy
+    // yet.
     until(is_refused);
-    // From now on the front-end thread knows the policy too.
+    // From here on, the front-end thread has the policy too.
     assert!((0..5).all(|_| is_refused()));
 }
 
@@ -247,7 +248,8 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
     }
 }
 
-/// Starts a single node that believes its clock, as one does whose clock has been wrong for long.
+/// Starts a single node that accepts its clock as correct, like a node whose clock has been wrong
+/// for a long time.
 fn start_believing(cluster: &Cluster, offset_ms: i64) -> Node {
     cluster.forget_time(0);
     set_clock(cluster, 0, 1, offset_ms);

@@ -1,11 +1,12 @@
-//! What the binary says to who misuses it: one line, and the exit code that says whose fault it is.
+//! Tests how the binary responds to misuse. It should print one line, and its exit code should show
+//! where the fault lies.
 
 use crate::cluster::port;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
-/// The exit code, and what the binary said on standard error.
+/// Runs the binary, and returns its exit code and standard error.
 fn ringleader(arguments: &[&str], directory: &Path) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringleader"));
     let output = command.args(arguments).current_dir(directory).output().unwrap();
@@ -33,7 +34,7 @@ fn a_configuration_is_printed_as_it_is_in_effect() {
     };
     assert_eq!(region(&[]).unwrap(), "\"there\"");
     assert_eq!(region(&["--region", "here"]).unwrap(), "\"here\"", "a flag goes first");
-    // What is printed is a configuration.
+    // The printed text is itself a valid configuration.
     std::fs::write(directory.path().join("node.toml"), &printed).unwrap();
     assert_eq!(ringleader(&["config", "--config", "node.toml"], directory.path()).0, 0);
 }
@@ -49,7 +50,7 @@ fn config_check_tells_a_good_configuration_from_a_bad_one() {
     assert_eq!(code("check"), 2);
 }
 
-/// A configuration whose API port is this one.
+/// Writes a configuration file with the given API port.
 fn write_config(directory: &Path, api_port: u16) {
     let free = format!("127.0.0.1:{}", port::free());
     let text = format!(

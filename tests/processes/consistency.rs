@@ -1,4 +1,4 @@
-//! `ringleader check` finds one item that was changed behind the server's back.
+//! Tests that `ringleader check` finds a single item that was modified directly in a node's store.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use crate::regions;
@@ -6,7 +6,8 @@ use ringleader_storage::engine::{Engine, Snapshot};
 use ringleader_storage::store::{Store, StoreOptions};
 use serde_json::{Value, json};
 
-/// In the order of a group's keys, the text of an item comes first, and then that of its index entry.
+/// The occurrence of the marked text that belongs to the item. In a group's key order, the item
+/// comes before its index entry.
 const ITEM: usize = 0;
 const INDEX_ENTRY: usize = 1;
 
@@ -34,7 +35,8 @@ fn marked_song() -> Value {
     json!({"TableName": "songs", "Item": {"id": {"S": "marked"}, "tag": {"S": "t"}, "note": {"S": "original"}}})
 }
 
-/// Runs the command until it has compared everything, and demands its exit code and some of its words.
+/// Repeats `ringleader check` until it has compared everything. Asserts that it exits with `code`
+/// and that its output contains all of `words`.
 pub(crate) fn check(cluster: &Cluster, code: i32, words: &[&str]) {
     let (found, said) =
         eventually(|| match cluster.run(&format!("check --endpoint {}", cluster.endpoint(0))) {
@@ -51,7 +53,7 @@ fn index_has(cluster: &Cluster, id: usize, text: &str) -> bool {
         .contains(text)
 }
 
-/// A cluster whose table has an index, twenty items, and the marked one.
+/// Starts a cluster with an indexed table that contains twenty items and the marked item.
 fn start(count: usize) -> (Cluster, Vec<Node>) {
     let cluster = Cluster::new(count, "election_timeout_ms = 500");
     let nodes = (0..count).map(|id| cluster.start(id, &["--bootstrap"])).collect();

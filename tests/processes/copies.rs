@@ -1,4 +1,5 @@
-//! A cluster grows and shrinks by its number of copies, under load and without restarts.
+//! Tests that a cluster can raise and lower its replication factor, under load and without
+//! restarts.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::{Value, json};
@@ -7,10 +8,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-/// The table splits a few times, and a busy machine causes no election.
+/// Settings under which the table splits a few times, and a busy machine does not cause elections.
 const SETTINGS: &str = "split_bytes = 20000\nelection_timeout_ms = 1000\njoin_timeout = 0";
 
-/// Starts the first node, and has `init` found a cluster on it.
+/// Starts the first node, and runs `init` to create a cluster on it.
 fn found(cluster: &Cluster) -> Node {
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -20,7 +21,8 @@ fn found(cluster: &Cluster) -> Node {
     })
 }
 
-/// Waits until a node calls the cluster healthy, and able to lose so many nodes.
+/// Waits until a node reports that the cluster is healthy and can survive the loss of `losses`
+/// nodes.
 fn await_survives(cluster: &Cluster, at: usize, losses: u64) {
     eventually(|| {
         let health = cluster.route(at, "GET /ringleader/health")?;
@@ -29,7 +31,7 @@ fn await_survives(cluster: &Cluster, at: usize, losses: u64) {
     });
 }
 
-/// Waits until every partition has so many replicas.
+/// Waits until every partition has `copies` replicas.
 fn await_copies(cluster: &Cluster, at: usize, copies: usize) {
     eventually(|| {
         let list = cluster.route(at, "GET /ringleader/partitions")?;
@@ -64,7 +66,7 @@ fn stored_keys(cluster: &Cluster, at: usize) -> BTreeSet<u64> {
     }
 }
 
-/// Ends the writer, also when the test fails.
+/// A guard that stops the writer when it is dropped, even if the test fails.
 struct Ending<'a>(&'a AtomicBool);
 
 impl Drop for Ending<'_> {

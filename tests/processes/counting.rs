@@ -1,4 +1,4 @@
-//! The request counters of a table, which also decide when it splits.
+//! Tests the request counters of a table. These counters also decide when the table splits.
 
 use crate::cluster::Cluster;
 use serde_json::{Value, json};

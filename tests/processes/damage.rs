@@ -1,4 +1,5 @@
-//! A byte that flips in a running node's store is never served, and never copied to another node.
+//! Tests that a corrupted byte in a running node's store is never served to a client, and never
+//! copied to another node.
 
 use crate::cluster::{Cluster, Node, eventually};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ const BALANCE: &str = "BALANCE=1000";
 /// The long election timeout keeps the leader in place on a busy machine.
 const SETTINGS: &str = "election_timeout_ms = 1500\nmemory_bytes = 1048576";
 
-/// Together they do not fit into the engine's cache.
+/// The keys of the accounts. Together, the accounts are too large for the engine's cache.
 const ACCOUNTS: Range<u32> = 0..10;
 
 fn get(account: u32, is_strong: bool) -> Value {
@@ -46,7 +47,7 @@ fn filled<const N: usize>(cluster: &Cluster, engine: &str) -> [Node; N] {
     start(&[])
 }
 
-/// The files that hold a node's tables, with either engine.
+/// Returns the files that contain a node's tables, for either storage engine.
 pub(crate) fn store_files(data_dir: &Path) -> Vec<PathBuf> {
     match std::fs::read_dir(data_dir.join("store.lsm/tables")) {
         Ok(tables) => tables.map(|it| it.unwrap().path()).collect(),
@@ -137,7 +138,7 @@ fn a_local_read_of_a_damaged_item_stops_the_node_too() {
     }
 }
 
-/// The entry of such an item would have a key that is longer than the LSM tree's library allows.
+/// The index entry of such an item would have a longer key than the LSM tree library allows.
 #[test]
 fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
     let cluster = Cluster::new(1, "");
@@ -174,7 +175,8 @@ fn the_scrub_stops_a_node_that_then_stays_down_until_its_file_is_intact() {
     let [mut node] = filled(&cluster, "lsm");
     let files = store_files(&cluster.path("data-0"));
     let path = files.iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
-    // The middle of the largest table is the padding of an item, which no start reads.
+    // The middle of the largest table file contains an item's padding, which the node does not read
+    // at startup.
     let file = std::fs::File::options().write(true).open(path).unwrap();
     let middle = file.metadata().unwrap().len() / 2;
     let intact = std::fs::read(path).unwrap()[usize::try_from(middle).unwrap()];

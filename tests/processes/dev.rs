@@ -1,5 +1,5 @@
-//! `ringleader dev` as a process: it starts, keeps its data, says what died, and takes its nodes
-//! with it when it ends, however it ends.
+//! Tests `ringleader dev` as a process. It must start, keep its data, report a node that dies, and
+//! stop its nodes however it ends itself.
 
 use crate::cluster::port;
 use rustix::process::{Pid, Signal, kill_process};
@@ -13,7 +13,7 @@ struct Dev {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
     port: u16,
-    /// Where it says that its data is.
+    /// The data directory that the process printed.
     data: Option<PathBuf>,
 }
 
@@ -27,7 +27,8 @@ impl Dev {
         let mut process = Command::new(env!("CARGO_BIN_EXE_ringleader"))
             .args(["dev", "--single", "--port", &port.to_string()])
             .args(arguments)
-            // What is meant for one node does not reach those of `dev`.
+            // A variable that is meant for a single node must not reach the nodes that `dev`
+            // starts.
             .env("RINGLEADER_ID", "9")
             .current_dir(directory)
             .stdout(Stdio::piped())
@@ -40,7 +41,7 @@ impl Dev {
         dev
     }
 
-    /// Waits for a line that contains this.
+    /// Waits for a line of output that contains `text`, and returns that line.
     fn says(&mut self, text: &str) -> String {
         let line = self.lines.by_ref().map(Result::unwrap).find(|line| line.contains(text));
         line.unwrap_or_else(|| panic!("it ended without saying {text:?}"))
@@ -71,7 +72,7 @@ impl Dev {
     }
 }
 
-/// With a space, because paths have them.
+/// The name of the data directory. It contains a space, to test paths with spaces.
 const DATA: &str = "my data";
 
 pub(crate) const TABLE: &str = r#"{"TableName":"songs","BillingMode":"PAY_PER_REQUEST",
@@ -110,7 +111,7 @@ fn nodes_end_with_a_parent_that_is_killed() {
     let mut dev = Dev::start(directory.path());
     dev.signal(Signal::KILL);
     dev.process.wait().unwrap();
-    // The node makes its tree durable and closes its ports.
+    // Wait until the node has made its tree durable and closed its ports.
     while TcpStream::connect((Ipv4Addr::LOCALHOST, dev.port)).is_ok() {
         std::thread::yield_now();
     }
@@ -137,7 +138,7 @@ fn a_second_dev_in_the_same_directory_touches_nothing() {
 #[test]
 fn a_first_start_that_was_killed_goes_on() {
     let directory = tempfile::tempdir().unwrap();
-    // What a kill leaves in the middle of making a log.
+    // Create the files that remain if a node is killed while it creates its log.
     let log = directory.path().join(DATA).join("node-0").join("log");
     std::fs::create_dir_all(&log).unwrap();
     std::fs::write(log.join("creating"), "").unwrap();
@@ -147,14 +148,14 @@ fn a_first_start_that_was_killed_goes_on() {
 
 #[test]
 fn a_cluster_can_be_stopped_as_soon_as_it_says_anything() {
-    // Each time the signal comes at another moment after the line.
+    // Repeat, because the delay between the printed line and the signal varies from run to run.
     for _ in 0..10 {
         let directory = tempfile::tempdir().unwrap();
         Dev::start(directory.path()).stop();
     }
 }
 
-/// The process of the only node.
+/// Returns the process id of the only node.
 fn node_of(dev: &Dev) -> Pid {
     let children = format!("/proc/{0}/task/{0}/children", dev.process.id());
     let node = std::fs::read_to_string(children).unwrap();
@@ -170,7 +171,7 @@ fn a_cluster_whose_last_node_died_says_so_and_how_to_go_on() {
     assert!(said.contains("SIGKILL"), "{said}");
     assert_eq!(dev.process.wait().unwrap().code(), Some(4));
     let (_, line) = said.split_once("to start it again: ").unwrap();
-    // Pasted into a shell that is elsewhere.
+    // The printed command must work in a shell with a different working directory.
     let elsewhere = tempfile::tempdir().unwrap();
     let mut node = Command::new("sh")
         .args(["-c", &format!("exec {line} --stop-with-stdin")])
@@ -200,7 +201,7 @@ fn the_peer_port_is_the_same_at_each_start_and_credentials_bring_a_secret() {
     };
     let (port, config) = configured(&["--credentials", "keys"]);
     let peer: u16 = config["peer_address"].as_str().unwrap()[10..].parse().unwrap();
-    // The first free port from there on.
+    // The peer port is the first free port from the API port plus 10,000 upward.
     assert!((port + 10_000..port + 10_010).contains(&peer), "{port}, {peer}");
     assert!(config.contains_key("peer_secret_file"));
     let peer = port::free().to_string();

@@ -1,10 +1,10 @@
-//! Nodes as processes that encrypt what clients say, and what they say to each other.
+//! Tests node processes that use TLS, both for clients and between peers.
 
 use crate::cluster::{Cluster, until};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
-/// Writes the certificate of an authority, `NAME.pem`, and one for this machine that it signed, with its
-/// key, `NAME-node.pem` and `NAME-node.key`.
+/// Writes the certificate of a new authority to `NAME.pem`. Also writes a certificate for this
+/// machine, signed by that authority, to `NAME-node.pem`, and its key to `NAME-node.key`.
 pub(crate) fn issue(cluster: &Cluster, name: &str, change: fn(&mut CertificateParams)) {
     let write = |file: String, text: String| std::fs::write(cluster.path(file), text).unwrap();
     let mut authority = CertificateParams::new([]).unwrap();
@@ -21,7 +21,8 @@ pub(crate) fn issue(cluster: &Cluster, name: &str, change: fn(&mut CertificatePa
     write(format!("{name}-node.key"), key.serialize_pem());
 }
 
-/// Three nodes with certificates of the authority `ours`, and the files of another authority, `theirs`.
+/// Configures three nodes with certificates from the authority `ours`. Also writes the files of a
+/// second authority, `theirs`.
 fn encrypted() -> Cluster {
     let files = "certificate = \"ours-node.pem\"\nkey = \"ours-node.key\"";
     let settings = format!("[api_tls]\n{files}\n[peer_tls]\n{files}\nauthority = \"ours.pem\"");
@@ -32,12 +33,12 @@ fn encrypted() -> Cluster {
     cluster
 }
 
-/// The command line that asks a node for its status.
+/// Returns the command line that asks a node for its status.
 fn status(cluster: &Cluster, scheme: &str, id: usize) -> String {
     format!("status --endpoint {scheme}://localhost:{}", cluster.address(id).port())
 }
 
-/// The leader that a node knows, asked through an encrypted connection.
+/// Asks a node over TLS which node is the leader.
 fn leader(cluster: &Cluster, id: usize) -> Option<u64> {
     let (code, said) =
         cluster.run(&(status(cluster, "https", id) + " --authority ours.pem --json"));
@@ -116,7 +117,7 @@ fn config_check_rejects_certificates_that_peers_or_clients_would_refuse() {
         (text.replace("ours.pem", "theirs.pem"), 2, "the authority did not sign this certificate"),
         (of_clients("expired"), 2, "api_tls: expired-node.pem: certificate expired"),
         (by_name(of_clients("elsewhere")), 2, "not valid for name \"localhost\""),
-        // Clients may know this address by a name.
+        // This is only a warning, because clients may reach the address by a host name.
         (of_clients("elsewhere"), 0, "warning: api_tls: "),
     ] {
         std::fs::write(cluster.path("checked.toml"), text).unwrap();
@@ -134,7 +135,8 @@ fn nodes_that_disagree_on_tls_name_the_setting() {
     until(|| cluster.log(1).contains("the other end uses TLS and this one does not"));
 }
 
-/// Writes `NAME.pem` and `NAME.key` as `openssl req -x509` does: the certificate is that of an authority.
+/// Writes a self-signed certificate to `NAME.pem` and its key to `NAME.key`. Like the output of
+/// `openssl req -x509`, the certificate is marked as an authority.
 fn sign_itself(cluster: &Cluster, name: &str, last_year: i32) {
     let mut own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -199,7 +201,7 @@ fn errors_name_what_is_wrong_with_a_certificate_or_a_key() {
             pem("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\n\nAAAA"),
             "the key has a passphrase",
         ),
-        // The beginning of such a key, up to the name of its curve.
+        // The start of a P-521 key, up to the identifier of its curve.
         (
             "ours-node.key",
             pem("PRIVATE KEY", "MIHuAgEAMBAGByqGSM49AgEGBSuBBAAj"),

@@ -23,7 +23,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     fs::read_dir(directory).unwrap().flat_map(|it| read(it.unwrap().path())).collect()
 }
 
-/// The names of the files that hold a planted key or value.
+/// Returns the names of the files that contain a planted key or value as plaintext.
 fn readable(directory: &Path) -> String {
     let grep = Command::new("grep").args(["-rlaF", "planted"]).arg(directory).output().unwrap();
     assert!(matches!(grep.status.code(), Some(0 | 1)), "{grep:?}");
@@ -54,7 +54,8 @@ fn backup(cluster: &Cluster, id: usize, action: &str, words: &str) {
     cluster.expect(&format!("backup {action} --endpoint {}", cluster.endpoint(id)), 0, words);
 }
 
-/// One stopped node with master key 1. `make_encrypted_fixture.py` describes it.
+/// Sets up one stopped node with master key 1 from a fixture, which `make_encrypted_fixture.py`
+/// describes.
 fn with_fixture() -> Cluster {
     let cluster = Cluster::new(1, SETTINGS);
     unpack_fixture("encrypted-v1", &cluster.path(""));
@@ -175,7 +176,8 @@ fn the_stored_format_opens_and_its_master_key_rotates() {
     cluster.expect(&format!("backup list --archive archive {WITH_KEY}"), 4, "wrong key");
 
     set_keys(&cluster, "2");
-    // Only the build that wrote a recording is sure to replay it.
+    // Only the build that wrote a recording is guaranteed to replay it, so check only that
+    // decryption works.
     let (_, said) = cluster.run(&format!("flight data-0/group-0-1.flight --last 0 {WITH_KEY}"));
     assert!(!said.contains("encrypted") && !said.contains("authentication"), "{said}");
     cluster.expect(&format!("backup copy --archive archive --to copy {WITH_KEY}"), 0, "0 damaged");
@@ -209,7 +211,8 @@ fn a_lost_disk_is_not_replaced_without_the_key_that_a_table_was_promised() {
     cluster.expect("repair --config 2.toml", 2, "encryption_key_file");
 }
 
-/// Waits until a node has stored a value of the cluster's settings, and returns it.
+/// Waits until a node has stored a value other than `other_than` for the cluster setting `name`,
+/// and returns that value.
 fn stored(cluster: &Cluster, id: usize, name: &str, other_than: &Value) -> Value {
     eventually(|| {
         let text = fs::read(cluster.path(format!("data-{id}/settings.json"))).unwrap_or_default();
@@ -294,7 +297,7 @@ fn a_cluster_that_only_restores_does_not_open_the_archive_to_its_own_key() {
     backup(&drill, 0, &format!("restore --archive archive --no-settings {WITH_KEY}"), "1 restored");
     assert!(files(&source.path("archive")) == before);
 
-    // A backup under the other key hides none of the first cluster's.
+    // A backup under the other key must not hide any backup of the first cluster.
     backup(&drill, 0, "create orders", "");
     source.expect(&format!("backup list --archive archive {WITH_KEY}"), 1, "nightly");
     for words in [": locked", "; 0 damaged or missing", "not verified without their master key"] {

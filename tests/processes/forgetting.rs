@@ -4,7 +4,8 @@ use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::json;
 use std::fs;
 
-/// Node 2 has acknowledged an item that node 1 lacks, and now has an older directory. Only node 0 runs.
+/// Sets up a cluster in which node 2 has acknowledged an item that node 1 lacks, and was then
+/// rolled back to an older copy of its directory. Only node 0 is running.
 fn with_old_copy() -> (Cluster, Node) {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     let [first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
@@ -24,7 +25,7 @@ fn with_old_copy() -> (Cluster, Node) {
 #[ignore = "slow"]
 fn an_old_copy_becomes_a_new_node_and_any_node_can_be_repaired_afterwards() {
     let (cluster, first) = with_old_copy();
-    // The evidence outlasts a restart.
+    // The evidence that node 2 has lost data survives a restart.
     first.stop();
     let [first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &[]));
     until(|| cluster.route(2, "GET /ringleader/status").is_ok_and(|it| it["id"] == 64));

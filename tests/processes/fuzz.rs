@@ -1,10 +1,10 @@
-//! Requests that nobody should send, by HTTP, to a server process: each gets an answer in time, none
-//! with a status of 500 or above, nothing panics, memory is bounded, and what was stored is still
-//! there afterwards, also after a restart.
+//! Fuzzes a server process with malformed and unusual HTTP requests. Every request must be answered
+//! in time and with a status below 500, nothing may panic, and memory must stay bounded. Data that
+//! was stored beforehand must still be there afterwards, including after a restart.
 //!
-//! Requests come from a grammar of all operations (`grammar`) and from the constraints of the service
-//! model; most are then changed (`mutation`). They go one behind the other over connections that are
-//! kept; what is no HTTP goes over connections of its own.
+//! Requests are generated from a grammar of all operations (`grammar`) and from the constraints of
+//! the service model. Most are then mutated (`mutation`). They are pipelined over persistent
+//! connections. Input that may not be valid HTTP is sent on a separate connection.
 //!
 //! ```text
 //! RINGLEADER_FUZZ_REQUESTS=10000000 RINGLEADER_FUZZ_SEED=7 \
@@ -13,8 +13,9 @@
 //! RINGLEADER_FUZZ_SIGNED=1     # the server takes signed requests only; most are
 //! ```
 //!
-//! A group may lose its leader to a busy machine: whoever asks then may be told 500 or 503. That is a
-//! fault unless the term has changed since.
+//! On a busy machine, a group of several nodes may lose its leader, and requests may then get a 500
+//! or 503. Such a status counts as a failure unless the term has changed since the request was
+//! sent.
 
 mod extremes;
 mod grammar;
@@ -36,33 +37,36 @@ use std::time::Instant;
 use tokio::task::{LocalSet, spawn_local};
 use wire::Connection;
 
-/// Requests of a run that nobody asked to be longer.
+/// The default number of requests in a run.
 const REQUESTS: u64 = 12_000;
 
-/// Connections at once.
+/// The number of concurrent connections.
 const CONNECTIONS: usize = 8;
 
-/// Requests that are sent before an answer is awaited.
+/// The number of requests that are pipelined before the fuzzer waits for responses.
 const PIPELINED: usize = 32;
 
-/// Batches after which tables that mutated requests have made are removed.
+/// The number of batches between cleanups, which delete the tables that mutated requests have
+/// created.
 const BATCHES_PER_CLEANING: u64 = 64;
 
-/// What the process may need: 256 MiB of request bodies in progress, as much for connections with the
-/// longest headers, 64 MiB of tree and its changes, and as much again for answers and the allocator.
+/// The memory limit for a server process. It allows 256 MiB for request bodies in progress, another
+/// 256 MiB for connections with the longest headers, 64 MiB for the tree and its changes, and the
+/// rest for responses and the allocator.
 const MEMORY_MAX_MIB: u64 = 1_024;
 
-/// The table and the item that no request names.
+/// The name of a table that no generated request refers to. Its one item must survive the run.
 const KEPT_TABLE: &str = "kept";
 
-/// A request for every constraint of the service model: operation and body.
+/// Returns the operation and body of one violating request for each constraint of the service
+/// model.
 fn violations() -> Vec<(&'static str, String)> {
     let all = include_str!("../../impl/api/tests/api/model/violations.tsv").lines();
     let parts = all.filter_map(|line| {
         let mut parts = line.split('\t');
         Some((parts.next()?, parts.next()?))
     });
-    // `<<N*TEXT>>` is N times TEXT.
+    // `<<N*TEXT>>` stands for TEXT repeated N times.
     let expanded = |body: &str| {
         let Some((before, rest)) = body.split_once("<<") else { return body.to_owned() };
         let Some((count, rest)) = rest.split_once('*') else { return body.to_owned() };
@@ -75,24 +79,24 @@ fn violations() -> Vec<(&'static str, String)> {
     all
 }
 
-/// What a run has seen.
+/// The statistics of a run.
 #[derive(Default)]
 struct Seen {
     sent: u64,
     alone: u64,
     statuses: BTreeMap<u16, u64>,
-    /// Accepted requests of each operation.
+    /// The number of accepted requests, by operation.
     accepted: BTreeMap<String, u64>,
 }
 
-/// Who is asked, and whether requests must be signed.
+/// The nodes that receive the requests, and whether requests must be signed.
 #[derive(Clone)]
 struct Service {
     nodes: Vec<SocketAddr>,
     signed: bool,
 }
 
-/// Configures nodes that take any request, or only signed ones.
+/// Configures `count` nodes. If `signed` is set, they accept only signed requests.
 fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
     let credentials = if signed { "credentials = \"keys\"\n" } else { "" };
     let cluster = Cluster::new(count, &format!("{credentials}{settings}"));
@@ -101,13 +105,13 @@ fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
     (cluster, Service { nodes, signed })
 }
 
-/// Starts all nodes, for the first time or again.
+/// Starts all nodes, and bootstraps them if this is their first start.
 fn start(cluster: &Cluster, service: &Service) -> Vec<Node> {
     let arguments: &[&str] = if cluster.path("data-0").exists() { &[] } else { &["--bootstrap"] };
     (0..service.nodes.len()).map(|id| cluster.start(id, arguments)).collect()
 }
 
-/// The most memory that a node has had, in MiB.
+/// Returns the peak resident memory of a node, in MiB.
 fn peak_mib(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_nonzero()));
     let status = status.unwrap();
@@ -124,7 +128,7 @@ struct Run {
 }
 
 impl Run {
-    /// Keeps one connection busy until enough was sent.
+    /// Keeps one connection busy until the run has sent enough requests.
     async fn keep_asking(&self, number: usize, seed: u64) {
         let mut random = Random::new(seed);
         let address = self.service.nodes[number % self.service.nodes.len()];
@@ -143,7 +147,7 @@ impl Run {
         }
     }
 
-    /// Sends a batch and looks at its answers.
+    /// Sends a batch of requests, and checks the responses.
     async fn ask(&self, random: &mut Random, connection: &mut Connection, batch: u64) {
         let (mut bytes, mut ends, mut names) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..PIPELINED {
@@ -180,7 +184,8 @@ impl Run {
         }
     }
 
-    /// A request that is HTTP, with the name of the operation that it began as.
+    /// Generates a request that is valid HTTP. Also returns the name of its operation before any
+    /// mutation.
     fn request(&self, random: &mut Random) -> (&'static str, Envelope) {
         let kind = random.below(100);
         let (name, mut body) = if kind < 8 {
@@ -211,7 +216,7 @@ impl Run {
         (name, envelope)
     }
 
-    /// Sends something on a connection of its own that may not even be HTTP.
+    /// Sends a request that may not even be valid HTTP, on a separate connection.
     async fn ask_alone(&self, random: &mut Random, address: SocketAddr) {
         let (_, envelope) = self.request(random);
         let mut bytes = Vec::new();
@@ -242,7 +247,8 @@ impl Run {
 }
 
 impl Service {
-    /// The term of a group; one node alone always leads the same one.
+    /// Returns the highest term among the nodes. Returns `None` for a single node, whose term never
+    /// changes.
     async fn term(&self) -> Option<u64> {
         let mut term = None;
         for node in self.nodes.iter().filter(|_| self.nodes.len() > 1) {
@@ -255,7 +261,8 @@ impl Service {
         term
     }
 
-    /// Asks one thing, again while nobody leads, and returns status and answer.
+    /// Sends one request, retrying while there is no leader, and returns the status and the
+    /// response.
     async fn ask(
         &self,
         connection: &mut Connection,
@@ -283,7 +290,8 @@ impl Service {
         }
     }
 
-    /// Makes the tables of the grammar where they are missing, and removes all that have no place in it.
+    /// Creates any of the grammar's tables that are missing, and deletes all tables that the
+    /// grammar does not use.
     async fn clean(&self, connection: &mut Connection) {
         let mut start = Value::Null;
         loop {
@@ -311,7 +319,7 @@ impl Service {
         }
     }
 
-    /// Reads the item that no request names, from every node.
+    /// Checks on every node that the item in `KEPT_TABLE` is unchanged.
     async fn check_kept(&self) {
         let read =
             json!({"TableName": KEPT_TABLE, "Key": {"p": {"S": "k"}}, "ConsistentRead": true});
@@ -334,7 +342,7 @@ impl Service {
     }
 }
 
-/// Everything between two starts of the nodes.
+/// Runs the whole fuzzing phase between the first start of the nodes and their restart.
 async fn fuzz(service: Service, nodes: &mut [Node], requests: u64, seed: u64) {
     service.prepare().await;
     let run = Run { service, violations: violations(), requests, seen: RefCell::default() };
@@ -363,7 +371,7 @@ async fn fuzz(service: Service, nodes: &mut [Node], requests: u64, seed: u64) {
         found.sent, found.alone, found.statuses, found.accepted
     );
     assert!(peak <= MEMORY_MAX_MIB, "{peak} MiB, at most {MEMORY_MAX_MIB} allowed");
-    // Otherwise it would only show that everything is refused.
+    // A run in which nearly everything is refused would prove little.
     let accepted = found.statuses.get(&200).copied().unwrap_or_default();
     assert!(accepted * 5 > found.sent, "only {accepted} of {} requests were accepted", found.sent);
     assert_eq!(
@@ -391,7 +399,7 @@ fn requests_that_nobody_should_send_get_an_answer() {
     let runtime = runtime.expect("a runtime starts");
     runtime.block_on(fuzz(service.clone(), &mut nodes, requests, seed));
     nodes.into_iter().for_each(Node::stop);
-    // What was accepted can be recovered.
+    // Check that the nodes can recover everything that they accepted.
     let nodes = start(&cluster, &service);
     runtime.block_on(service.check_kept());
     nodes.into_iter().for_each(Node::stop);

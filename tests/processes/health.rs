@@ -1,4 +1,4 @@
-//! What the commands, the metrics and the log say while a cluster loses its nodes.
+//! Tests what the commands, the metrics and the log report while a cluster loses its nodes.
 
 use crate::cluster::{Cluster, eventually, until};
 

@@ -1,4 +1,5 @@
-//! Nodes know their cluster: a wrong address or a missing secret lets no stranger in.
+//! Tests that nodes check which cluster a peer belongs to. A wrong address or a missing secret must
+//! not let a foreign node in.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ fn bootstrap(cluster: &Cluster) -> [Node; 3] {
     [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]))
 }
 
-/// The cluster id of a node, once it has stored one.
+/// Waits until a node has stored its cluster id, and returns the id.
 pub(crate) fn id_at(cluster: &Cluster, node: usize) -> String {
     eventually(|| {
         let marker = std::fs::read_to_string(cluster.path(format!("data-{node}/node.toml")));
@@ -26,7 +27,7 @@ fn put(cluster: &Cluster, key: &str) {
     cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": {"id": {"S": key}}}));
 }
 
-/// The items that this very node holds, once it holds any.
+/// Waits until this node's own replica has any items, and returns them.
 fn items_at(cluster: &Cluster, node: usize) -> Value {
     eventually(|| {
         let page = cluster.ask(node, "Scan", &json!({"TableName": "songs"}))?;
@@ -40,7 +41,8 @@ fn a_wrong_address_does_not_join_two_clusters() {
     for node in [0, 1] {
         theirs.edit(node, &theirs.peer_address(2), &ours.peer_address(2));
     }
-    // Both start at once, so the first connections are made before either has an id.
+    // Both clusters start at once, so the first connections are made before either cluster has an
+    // id.
     let _theirs = [0, 1].map(|id| theirs.start(id, &["--bootstrap"]));
     let verbose = "export RINGLEADER_LOG=warn,ringleader_node::peer::inbound=debug";
     let _ours = [2, 1, 0].map(|id| ours.start_after(verbose, id, &["--bootstrap"]));
@@ -53,7 +55,8 @@ fn a_wrong_address_does_not_join_two_clusters() {
         let is_refusal = |line: &&str| line.contains("belong to different clusters");
         log.lines().filter(is_refusal).filter(|line| line.contains(level)).count()
     };
-    // The strangers try again and again, and only the first refusal of each is a warning.
+    // The other cluster's nodes keep retrying. Only the first refusal of each node is logged as a
+    // warning.
     until(|| refusals(ours.log(2), "DEBUG") >= 10);
     let warnings = |log| refusals(log, "WARN");
     let both = || (warnings(ours.log(2)), warnings(theirs.log(0)));
@@ -75,7 +78,8 @@ fn a_repair_copies_from_its_own_cluster_only() {
     swap(&ours, &theirs, 0);
     swap(&ours, &theirs, 1);
     ours.expect("repair --config 2.toml --wait 0", 3, "belong to different clusters");
-    // Without its store the node does not know its cluster, but its two peers disagree.
+    // Without its store, the node has no cluster id. The repair still fails, because the two peers
+    // report different ids.
     swap(&theirs, &ours, 1);
     std::fs::remove_dir_all(ours.path("data-2")).unwrap();
     ours.expect("repair --config 2.toml", 2, "nodes 0 and 1 belong to different clusters");
@@ -113,7 +117,7 @@ fn peers_and_repairs_must_have_the_secret() {
     for flags in ["", " --peer-secret-file other"] {
         cluster.expect(&format!("repair --config 2.toml --wait 0{flags}"), 3, "same peer secret");
     }
-    // As an editor on Windows saves it.
+    // Write the secret as a Windows editor would, with a byte order mark and CRLF.
     std::fs::write(cluster.path("other"), "\u{feff}the secret of this cluster\r\n").unwrap();
     cluster.expect("repair --config 2.toml --peer-secret-file other", 0, "is repaired");
     let _third = cluster.start(2, &["--peer-secret-file", "other"]);

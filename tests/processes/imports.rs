@@ -1,4 +1,4 @@
-//! Imports: the manifests of exports, and what the log says about bad rows.
+//! Tests imports: how they use the manifests of exports, and how bad rows are logged.
 
 use crate::cluster::{Cluster, eventually};
 use base64::Engine as _;
@@ -19,7 +19,8 @@ fn item(id: &str) -> String {
     json!({"Item": {"id": {"S": id}}}).to_string()
 }
 
-/// Writes an export that was moved to this folder. Its files `a` and `b` have one item each.
+/// Writes an export as if it had been moved to `folder` from elsewhere. Its files `a` and `b` have
+/// one item each.
 fn export(cluster: &Cluster, folder: &str, counts: [u64; 2]) {
     let lines = ["a", "b"].into_iter().zip(counts).map(|(id, count)| {
         write(cluster, &format!("{folder}/data/{id}"), &item(id));
@@ -30,7 +31,7 @@ fn export(cluster: &Cluster, folder: &str, counts: [u64; 2]) {
     write(cluster, &format!("{folder}/manifest-summary.json"), r#"{"itemCount": 2}"#);
 }
 
-/// Returns the description of the import when it has ended.
+/// Runs an import to its end, and returns its description.
 fn import(cluster: &Cluster, table: &str, prefix: &str) -> Value {
     let request = json!({
         "ClientToken": table,

@@ -61,7 +61,7 @@ impl Kv {
     }
 }
 
-/// The value, or the error's code.
+/// Converts an outcome to its value or its error code.
 fn result<T>(outcome: Outcome<T>) -> Result<T, String> {
     match outcome {
         Outcome::Ok(value) => Ok(value),
@@ -157,7 +157,7 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
     }
     drop(nodes);
 
-    // After a crash, without peers and so without a control plane.
+    // Restart one node after a crash. It has no peers, and therefore no control plane.
     let alone = cluster.start(0, &[]);
     kv = connect();
     assert_eq!(kv[0].get("hinted", "gone", &plain()).unwrap_err(), "too-few-replicas");

@@ -69,12 +69,13 @@ impl Local {
     }
 
     fn stop(mut self) {
-        // Waiting closes its standard input.
+        // `wait` closes the process's standard input, which stops the process.
         assert!(self.process.wait().unwrap().success());
     }
 }
 
-/// With so few file descriptors, only six databases run at one time.
+/// Starts `ringleader local` with so few file descriptors that only six databases can run at a
+/// time.
 fn with_few_descriptors(directory: &Path) -> Local {
     let line =
         "ulimit -n 600; exec \"$0\" local -inMemory -port 0 -host 127.0.0.1 --stop-with-stdin";

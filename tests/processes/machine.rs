@@ -1,4 +1,4 @@
-//! A node within the limits and addresses that its machine gives it.
+//! Tests how a node copes with the resource limits and network addresses of its machine.
 
 use crate::cluster::Cluster;
 use serde_json::json;
@@ -18,14 +18,14 @@ fn idle_connections_take_no_descriptors_from_the_storage() {
     let node = cluster.start_after("ulimit -n 256", 0, &["--bootstrap"]);
     let address = cluster.endpoint(0);
     let mut idle: Vec<_> = (0..300).map(|_| TcpStream::connect(&address).unwrap()).collect();
-    // A byte of either protocol must not protect a connection.
+    // An idle connection must not escape eviction by sending the first byte of either protocol.
     for (stream, first) in idle.iter_mut().zip([b"R", b"P"].iter().cycle()) {
         let _ = stream.write_all(*first);
     }
     let peer = cluster.peer_address(0);
     idle.extend((0..100).map(|_| TcpStream::connect(&peer).unwrap()));
     cluster.create_table("songs");
-    // More than one segment of the log.
+    // Write enough to fill more than one segment of the log.
     let item = json!({"id": {"S": "a"}, "text": {"S": "x".repeat(400_000)}});
     for _ in 0..45 {
         cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item}));

@@ -1,4 +1,5 @@
-//! The `ringleader` program as real processes: its command line, its clusters, and their data directories.
+//! Tests the `ringleader` program as real processes: its command line, its clusters, and their data
+//! directories.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod admission;

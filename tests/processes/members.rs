@@ -1,4 +1,4 @@
-//! `ringleader members`: signed requests, and changes that are resumed or cancelled.
+//! Tests `ringleader members`: signed requests, and changes that are resumed or canceled.
 
 use crate::cluster::{Cluster, eventually};
 use serde_json::{Value, json};
@@ -6,13 +6,13 @@ use std::process::Stdio;
 
 pub(crate) const KEYS: &str = "[default]\naws_access_key_id = A\naws_secret_access_key = right\n";
 
-/// The command line for a change at the first two nodes.
+/// Returns the command line that sends a membership change to the first two nodes.
 fn members(cluster: &Cluster, change: &str) -> String {
     let [first, second] = [0, 1].map(|id| cluster.endpoint(id));
     format!("members {change} --endpoint {first} --endpoint {second}")
 }
 
-/// Runs a command until it succeeds: there may be no leader yet.
+/// Repeats a command until it succeeds, because there may be no leader yet.
 fn until_done(cluster: &Cluster, line: &str) -> String {
     eventually(|| match cluster.run(line) {
         (0, said) => Ok(said),
@@ -20,7 +20,7 @@ fn until_done(cluster: &Cluster, line: &str) -> String {
     })
 }
 
-/// A field of each group's status.
+/// Returns one field from the status of each group.
 fn of_groups(status: &Value, field: &str) -> Vec<Value> {
     let others = status["groups"].as_array().into_iter().flatten();
     std::iter::once(status).chain(others).map(|it| it[field].clone()).collect()
@@ -65,7 +65,7 @@ fn removing_a_learner_cancels_its_add() {
     let cluster = Cluster::new(4, "members = [0, 1]");
     let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     cluster.create_table("songs");
-    // Node 3 never starts, so its add never ends by itself.
+    // Node 3 never starts, so the command that adds it never finishes by itself.
     let mut adding = cluster.command();
     adding.args(members(&cluster, "--add 3").split(' ')).stderr(Stdio::null());
     let mut adding = adding.spawn().unwrap();

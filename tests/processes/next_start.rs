@@ -1,4 +1,5 @@
-//! Health and `safe-to-stop` say whether a node would come back from a restart, and stop saying so after the remedy.
+//! Tests that the health report and `safe-to-stop` warn if a node would fail to restart, and that
+//! the warning ends after the remedy.
 
 use crate::cluster::{Cluster, eventually};
 use crate::encrypted::issue;
@@ -16,7 +17,8 @@ fn safe_to_stop(cluster: &Cluster, node: usize) -> String {
     format!("safe-to-stop --endpoint {} --node {node}", cluster.endpoint(0))
 }
 
-/// Waits for the problem, and for the refusal to stop a node.
+/// Waits until the health report shows a `next_start` problem that contains `words`. Then asserts
+/// that `safe-to-stop` refuses to stop `node`.
 fn await_obstacle(cluster: &Cluster, node: usize, words: &str) {
     eventually(|| {
         let report = cluster.route(0, "GET /ringleader/health")?;
@@ -55,7 +57,8 @@ fn every_file_that_a_start_reads_is_checked() {
     for (file, text, words) in [
         ("2.toml", format!("typo = 1\n{}", read("2.toml")), "node 2 (configuration 2.toml"),
         ("2.toml", read("2.toml").replace("data-2", "elsewhere"), "node.toml is missing"),
-        // These files are sound by themselves, and only the peers show that they are wrong.
+        // These files are valid by themselves. Only a connection to the peers shows that they are
+        // wrong.
         ("2.toml", read("2.toml").replace("\"it", "\"other"), "a new connection to node"),
         ("own-secret", "t".repeat(32), "peer secret"),
         ("keys", String::new(), "credentials keys"),
@@ -72,8 +75,8 @@ fn every_file_that_a_start_reads_is_checked() {
     }
 }
 
-/// Makes an authority, and returns a function that writes a node's chain with an intermediate certificate. That
-/// certificate ends so many seconds from now.
+/// Creates an authority, and returns a function that writes a node's chain with an intermediate
+/// certificate. The function's argument is the number of seconds until that certificate expires.
 fn authority(cluster: &Cluster) -> impl Fn(u64) {
     let of_authority = |name: &str| {
         let mut parameters = CertificateParams::new([]).unwrap();

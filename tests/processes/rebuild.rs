@@ -24,8 +24,8 @@ fn counters(cluster: &Cluster) -> Vec<(String, String)> {
     counters
 }
 
-/// The cluster has one node, so only its own log can supply the items. Counters show an entry that is
-/// replayed twice as well as one that is skipped.
+/// The cluster has one node, so the items can come only from that node's log. The test uses
+/// counters, because they reveal both an entry that is replayed twice and an entry that is skipped.
 #[test]
 fn a_lost_store_is_rebuilt_from_the_log() {
     let cluster = Cluster::new(1, "engine = \"lsm\"");

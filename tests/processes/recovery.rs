@@ -11,7 +11,8 @@ fn put(cluster: &Cluster, table: &str, number: usize) {
     cluster.call(0, "PutItem", &json!({"TableName": table, "Item": item}));
 }
 
-/// The items of each table and of its index, once there are `extra` more than at first.
+/// Waits until each table and its index have `extra` more items than at the start, and returns
+/// their items.
 fn contents(cluster: &Cluster, extra: usize) -> Vec<Value> {
     let scan = |(table, count), index: Option<&str>| {
         eventually(|| {

@@ -52,7 +52,7 @@ pub(crate) fn replica(region: &Cluster) -> Value {
     region.call(0, "DescribeTable", &table())["Table"]["Replicas"][0].clone()
 }
 
-/// Two regions with a table that held the item `old` before it became global.
+/// Starts two regions with a table that contained the item `old` before it became global.
 pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
     let both = configure("http", "");
     let nodes = both.each_ref().map(|it| it.start(0, &["--bootstrap"]));
@@ -60,7 +60,8 @@ pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
     (both, nodes)
 }
 
-/// The same with three nodes in the east. The west's node comes last.
+/// Starts two regions like `start`, but with three nodes in the east. The west's node is the last
+/// in the result.
 pub(crate) fn start_with_three() -> ([Cluster; 2], [Node; 4]) {
     let both = configure_sized(3, "http", "election_timeout_ms = 1000");
     let nodes =
@@ -129,7 +130,8 @@ fn a_node_that_was_paused_during_an_evacuation_serves_no_client() {
     kill_process(nodes[2].pid(), Signal::STOP).unwrap();
     let evacuate = format!("region evacuate --endpoint {}", east.endpoint(0));
     until(|| east.run(&evacuate).0 == 0);
-    // Without the other nodes, the paused one cannot learn of the evacuation before it reads the request.
+    // Pause the other nodes, so that the resumed node cannot learn of the evacuation before it
+    // reads the request.
     let signal_others =
         |signal| nodes[..2].iter().for_each(|it| kill_process(it.pid(), signal).unwrap());
     signal_others(Signal::STOP);
@@ -259,7 +261,7 @@ fn the_authority_and_the_secret_between_regions_change_without_a_restart() {
     };
     renew("a");
     let _east = east.start(0, &["--bootstrap"]);
-    // The west starts with other keys, which the east knows only from its files.
+    // The west starts with new keys, which the east can get only by rereading its files.
     renew("b");
     let _west = west.start(0, &["--bootstrap"]);
     let (runtime, trusted) = (

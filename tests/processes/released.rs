@@ -1,4 +1,5 @@
-//! Today's server opens the data directories of earlier releases and returns everything that they held.
+//! Tests that the current server opens the data directories of earlier releases, and returns all
+//! the data in them.
 //!
 //! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685, `v2` at
 //! feature level 2, and `v3` with the shared store on the LSM engine.
@@ -21,14 +22,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const NODES: [usize; 3] = [0, 1, 2];
 const DAY_S: i64 = 86_400;
 
-/// What the release that wrote a fixture said about it.
+/// The facts and responses that were recorded from the release that wrote a fixture.
 #[derive(Deserialize)]
 struct Recorded {
     /// Lines of the nodes' configuration.
     settings: String,
-    /// The time on the nodes' clocks.
+    /// The time on the nodes' clocks when the fixture was written.
     unix_s: i64,
-    /// The last applied entry of each group. `v1-groups-4` lacks that of group 0.
+    /// The index of the last applied entry of each group. In `v1-groups-4`, the list omits group 0.
     applied: Vec<u64>,
     /// Committed transactions that have request tokens.
     transactions: Vec<Value>,
@@ -64,8 +65,8 @@ fn start_at(cluster: &Cluster, unix_s: i64, arguments: &[&str]) -> [Node; 3] {
     NODES.map(|id| cluster.start(id, &[&["--inject-faults", "clock.toml"], arguments].concat()))
 }
 
-/// Whether `found` has everything that `expected` has. A later release may add fields to a response and
-/// reorder its lists, but an item must be exactly the same.
+/// Returns whether `found` contains everything in `expected`. A later release may add fields to a
+/// response and reorder its lists, but an item must be exactly the same.
 fn covers(found: &Value, expected: &Value) -> bool {
     match (found, expected) {
         (Value::Object(found), Value::Object(expected)) if !expected.contains_key("pk") => {
@@ -80,7 +81,8 @@ fn covers(found: &Value, expected: &Value) -> bool {
     }
 }
 
-/// Repeats every recorded read at every node. Reads without `ConsistentRead` show the node's own store.
+/// Repeats every recorded read at every node, and compares the responses. A read without
+/// `ConsistentRead` checks the node's own store.
 fn compare(cluster: &Cluster, reads: &[Read]) {
     for id in NODES {
         for Read { operation, request, answer } in reads {
@@ -96,7 +98,7 @@ fn compare(cluster: &Cluster, reads: &[Read]) {
     }
 }
 
-/// The table's name and the expected items, for each scan of a whole table.
+/// Returns the table name and the expected items for each scan of a whole table.
 fn tables(reads: &[Read]) -> impl Iterator<Item = (&Value, &Vec<Value>)> {
     let scans = reads.iter().filter(|it| it.operation == "Scan");
     let of_tables = scans.filter(|it| it.request["IndexName"].is_null());
@@ -107,7 +109,8 @@ fn key_of(item: &Value) -> Value {
     json!({"pk": item["pk"], "sk": item["sk"]})
 }
 
-/// Changes the expected answers as the items whose time to live has passed are deleted.
+/// Removes the items that have expired by `unix_s` from the expected responses. Keeps only the
+/// scans.
 fn expire(reads: &mut Vec<Read>, unix_s: i64) {
     let has_expired = |item: &&Value| {
         item["expires"]["N"].as_str().is_some_and(|it| it.parse::<i64>().unwrap() < unix_s)
@@ -127,13 +130,13 @@ fn expire(reads: &mut Vec<Read>, unix_s: i64) {
 
 /// Adds an item to each table, and to the expected answers of the table and of its indexes.
 fn write_more(cluster: &Cluster, reads: &mut [Read]) {
-    // It has only key attributes, so each index that holds it projects all of it.
+    // The item has only key attributes, so every index that contains the item projects all of it.
     let item =
         json!({"pk": {"S": "new"}, "sk": {"N": "1"}, "rank": {"N": "1"}, "genre": {"S": "g"}});
     let padding = json!({"pk": {"S": "padding"}, "sk": {"N": "0"}, "x": {"S": "x".repeat(70_000)}});
     for (table, _) in tables(reads) {
         cluster.call(1, "PutItem", &json!({"TableName": table, "Item": item}));
-        // This causes a checkpoint.
+        // Write enough data to cause a checkpoint.
         cluster.call(1, "PutItem", &json!({"TableName": table, "Item": padding}));
         cluster.call(1, "DeleteItem", &json!({"TableName": table, "Key": key_of(&padding)}));
     }
@@ -155,7 +158,8 @@ fn opens_with_everything(fixture: &str, engine: &str) {
     compare(&cluster, &reads);
     assert!(cluster.path(format!("data-0/store.{engine}")).exists());
     assert!(!cluster.path("data-0/tree.redb").exists(), "an imported tree is removed");
-    // Each transaction adds to a counter, and must have no second effect.
+    // Repeat the recorded transactions. Each increments a counter, so a second execution would be
+    // visible.
     for transaction in &transactions {
         cluster.call(0, "TransactWriteItems", transaction);
     }
@@ -212,8 +216,9 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
     let _majority = [0, 1].map(|id| cluster.start(id, &[]));
     cluster.create_table("more");
-    // The absent member may be an old node, which would skip new commands. Level 3 would create the control plane,
-    // for which this request searches for seconds.
+    // The feature level must not rise, because the absent member may run an old release that would
+    // skip new commands. The control plane is created only at level 3, so this request searches for
+    // it for some seconds and then fails.
     let refusal = cluster.route(0, "GET /ringleader/partitions").unwrap_err();
     assert!(refusal.contains("the control plane does not answer"), "{refusal}");
     for status in [0, 1].map(|id| cluster.status(id)) {
@@ -227,7 +232,8 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     }
 }
 
-/// Otherwise the tests above would read only trees, or only logs.
+/// Checks the fixtures themselves. Without both a checkpoint and a log tail, the tests above would
+/// read only trees or only logs.
 #[test]
 fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {
     for fixture in ["v1-groups-1", "v1-groups-4", "v2-groups-1", "v2-groups-4"] {

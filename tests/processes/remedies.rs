@@ -1,10 +1,11 @@
-//! Problems of the health report end when an operator applies their remedies. The tests of other features cover the other kinds.
+//! Tests that a problem in the health report goes away when an operator applies its remedy. The
+//! tests of other features cover the remaining kinds of problem.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use crate::space::set_capacity;
 use serde_json::json;
 
-/// Three founders with a table of Dynamo mode.
+/// Bootstraps three nodes, and creates a Dynamo mode table.
 fn founders(cluster: &Cluster) -> [Node; 3] {
     let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     eventually(|| cluster.route(0, "PUT /kv/carts"));

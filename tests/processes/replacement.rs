@@ -1,5 +1,6 @@
-//! Logs stay short under load, and a node whose disk is lost is replaced by a new one that gets a snapshot, is
-//! repaired, or gives its place to a log replica.
+//! Tests that logs stay short under load, and the three ways to deal with a node that has lost its
+//! disk: replace it with a new node that gets a snapshot, repair it, or put a log replica in its
+//! place.
 
 use crate::cluster::{Cluster, Node, until};
 use ringleader_client::Outcome;
@@ -8,7 +9,7 @@ use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Four nodes that know each other, of which three are the first members.
+/// Configures four nodes that list each other as peers. The first three are the initial members.
 fn three_of_four(settings: &str) -> Cluster {
     Cluster::new(4, &format!("members = [0, 1, 2]\ncheckpoint_bytes = 1048576\n{settings}"))
 }
@@ -20,7 +21,7 @@ fn stop(node: &mut Option<Node>) {
 /// Repeats a membership change until it is done.
 fn change(cluster: &Cluster, change: &str, id: usize) {
     let endpoints = [0, 1, 2].map(|id| format!("--endpoint {}", cluster.endpoint(id))).join(" ");
-    // A newcomer has to get 100 MB first.
+    // The deadline is long, because a new member must first receive 100 MB.
     let deadline = Instant::now() + Duration::from_mins(3);
     while Instant::now() < deadline {
         let (_, said) = cluster.run(&format!("members {change} {id} {endpoints}"));
@@ -37,7 +38,7 @@ fn put(cluster: &Cluster, node: usize, key: usize, fill: usize) {
     cluster.call(node, "PutItem", &json!({"TableName": "songs", "Item": item}));
 }
 
-/// Whether this very node has applied an item.
+/// Returns whether this node's own replica has applied an item.
 fn holds(cluster: &Cluster, node: usize, key: usize) -> bool {
     let get = json!({"TableName": "songs", "Key": {"id": {"S": format!("song {key}")}}});
     cluster.ask(node, "GetItem", &get).is_ok_and(|it| it.get("Item").is_some())
@@ -58,7 +59,7 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     let cluster = three_of_four("");
     let mut nodes: Vec<Node> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
     cluster.create_table("songs");
-    // Some 100 MB of log: six segments of 16 MiB, if none went.
+    // Write about 100 MB of log, which would fill six segments of 16 MiB if none were deleted.
     let count = 340;
     for key in 0..count {
         put(&cluster, 0, key, 300_000);
@@ -68,11 +69,11 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
         let segments = segments(&cluster, id);
         assert!(segments <= 5, "node {id} has {segments} segments");
     }
-    // Node 2 and its disk are gone, for good.
+    // Node 2 and its disk are lost permanently.
     nodes.pop().unwrap().stop();
     std::fs::remove_dir_all(cluster.path("data-2")).unwrap();
     put(&cluster, 0, count, 10);
-    // Before it is asked in, the new one waits and leads nothing.
+    // Until it is added, the new node only waits and starts no election.
     nodes.push(cluster.start(3, &["--bootstrap"]));
     assert_eq!(cluster.status(3)["term"], 0);
     change(&cluster, "--add", 3);
@@ -84,13 +85,13 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     let start = status["log_start"].as_u64().unwrap();
     assert!(start > count as u64 / 2, "its log begins with a state, after {start}");
     assert!((0..count).step_by(17).all(|key| holds(&cluster, 3, key)), "the state is there");
-    // It counts: without another one there is still a majority, also after a restart.
+    // The new node counts toward the majority, even after a restart, so another node can stop.
     nodes.pop().unwrap().stop();
     nodes.push(cluster.start(3, &[]));
     nodes.remove(0).stop();
     put(&cluster, 3, count + 2, 10);
     assert!(cluster.call(1, "ListTables", &json!({})).to_string().contains("songs"));
-    // The lost one must not just start again.
+    // The node that lost its disk must refuse to start.
     cluster.expect("serve --config 2.toml", 4, "there is no store");
 }
 
@@ -101,7 +102,7 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
     let data = |name: &str| cluster.path(name);
     let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
     cluster.create_table("songs");
-    // A state of several parts.
+    // Write enough data for a snapshot of several parts.
     for key in 0..10 {
         put(&cluster, 0, key, 200_000);
     }
@@ -116,20 +117,23 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
         }
         let found = ["damaged at byte", "node.toml", "there is no store"][id];
         cluster.expect(&format!("serve --config {id}.toml"), 4, found);
-        // From the second turn on this needs the vote and the copy of a node that was repaired.
+        // From the second iteration on, this write needs the vote and the replica of a repaired
+        // node.
         put(&cluster, (id + 1) % 3, 10 + id, 10);
         cluster.expect(&format!("repair --config {id}.toml"), 0, "is repaired");
         nodes[id] = Some(cluster.start(id, &[]));
         assert!((0..=10 + id).all(|key| holds(&cluster, id, key)));
     }
     assert!(data("data-0/damaged-1/log").exists());
-    // With fewer groups than its peers it would look for tables where they are not.
+    // A repair must refuse a configuration with fewer groups than the peers have. The node would
+    // look for tables in the wrong groups.
     stop(&mut nodes[2]);
     let text = std::fs::read_to_string(data("2.toml")).unwrap().replace("data-2", "new");
     std::fs::write(data("wrong.toml"), text.replace("groups = 2", "groups = 1")).unwrap();
     cluster.expect("repair --config wrong.toml", 2, "has groups = 2 and members = [0, 1, 2]");
     assert!(!data("new/repair").exists());
-    // One peer is no majority, even if it still leads. The old store stays as it is.
+    // A repair needs a majority, and one peer is not enough even if it is still the leader. The old
+    // store is left unchanged.
     stop(&mut nodes[1]);
     cluster.expect("repair --config 2.toml --wait 0", 3, "a majority must run");
     nodes[2] = Some(cluster.start(2, &[]));
@@ -146,7 +150,7 @@ fn a_node_that_was_down_pulls_from_a_log_replica_what_no_other_node_has() {
         put(&cluster, 2, 0, 300_000);
     }
     stop(&mut nodes[1]);
-    // More than a frame takes.
+    // Write more than fits into one frame.
     (1..30).for_each(|key| put(&cluster, 2, key, 300_000));
     stop(&mut nodes[0]);
     stop(&mut nodes[2]);
@@ -155,7 +159,8 @@ fn a_node_that_was_down_pulls_from_a_log_replica_what_no_other_node_has() {
     assert!((0..=30).all(|key| holds(&cluster, 1, key)));
     assert!(holds(&cluster, 2, 30), "the leader answers for it");
     assert_eq!(cluster.status(2)["applied"], 0);
-    // Its repair copies no tables, and it counts afterwards.
+    // Repairing the log replica copies no tables, and afterwards the replica counts toward the
+    // majority.
     stop(&mut nodes[2]);
     nodes[0] = Some(cluster.start(0, &[]));
     cluster.expect("repair --config 2.toml", 0, "is repaired");
@@ -203,7 +208,7 @@ async fn a_client_leaves_a_leader_that_is_frozen() {
     let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     cluster.create_table("songs");
     let addresses = (0..3).map(|id| cluster.address(id));
-    // Less time than it would give one node to answer.
+    // This deadline is shorter than the time that the client would normally wait for a single node.
     let client = ringleader_client::Cluster::new(addresses, Duration::from_millis(400));
     let put = json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
     let store = async || while !matches!(client.call("PutItem", &put).await, Outcome::Ok(_)) {};
@@ -217,7 +222,7 @@ async fn a_client_leaves_a_leader_that_is_frozen() {
     stored.unwrap();
 }
 
-/// In the first item that a segment holds.
+/// Flips a bit in the first item of a log segment.
 fn flip_a_bit(segment: &Path) {
     let mut bytes = std::fs::read(segment).unwrap();
     let at = bytes.windows(4).position(|it| it == b"vvvv").unwrap();
@@ -236,12 +241,13 @@ fn a_repair_finds_its_peers_in_the_old_store_and_leaves_its_files_to_their_owner
     let node = cluster.start(joined, &[]);
     cluster.await_health(joined, "\"healthy\"");
     node.stop();
-    // Every address that the node's text files name has become outdated.
+    // Make every address in the node's text files out of date.
     cluster.edit(joined, &seed, &format!("127.0.0.1:{}", crate::cluster::port::free()));
     let record = cluster.path("data-1/joined.toml");
     let text = std::fs::read_to_string(&record).unwrap();
     std::fs::write(&record, text.replace(&seed, &cluster.peer_address(joined))).unwrap();
-    // Only root can do this. For any other user the owner stays the same.
+    // Only root can change the owner. For any other user, the call fails and the owner stays the
+    // same.
     let _ = chown(cluster.path("data-1"), Some(4_321), Some(4_321));
     cluster.expect("repair --config 1.toml --wait 10", 0, "is repaired");
     let owner = |name| cluster.path(name).metadata().unwrap().uid();

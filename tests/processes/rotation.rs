@@ -1,4 +1,5 @@
-//! Certificates, the authority, the peer secret and access keys change under load, without a restart.
+//! Tests that certificates, the authority, the peer secret and access keys can be rotated under
+//! load, without a restart.
 
 use crate::cluster::{Cluster, eventually, until};
 use crate::encrypted::issue;
@@ -22,7 +23,8 @@ fn keys(names: [&str; 2]) -> String {
     names.map(|it| format!("[{it}]\naws_access_key_id={it}\naws_secret_access_key=s\n")).concat()
 }
 
-/// Changes files as Kubernetes does: it fills a new directory and replaces the link `live`.
+/// Changes files the way Kubernetes does, by filling a new directory and then replacing the
+/// symbolic link `live`.
 fn swap(cluster: &Cluster, directory: &str, changes: &[(&str, &str)]) {
     let new = cluster.path(directory);
     fs::create_dir(&new).unwrap();
@@ -156,7 +158,7 @@ fn every_key_of_a_node_and_a_router_rotates_under_load() {
         cluster.edit(joiner, to, from);
     }
     let _joined = cluster.start(joiner, &[]);
-    // The router has to dial again, with what it has reloaded.
+    // Restart the node, so that the router has to reconnect with the files that it has reloaded.
     drop(node);
     let _node = cluster.start(0, &[]);
     eventually(|| put(router));

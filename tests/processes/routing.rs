@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 const WRITERS: u64 = 4;
 const KEYS_PER_WRITER: u64 = 16;
 
-/// Adds one to counters of its own until `stop`. Every request must succeed and take effect exactly once.
+/// Increments this writer's own counters until `stop` is set. Every request must succeed and take
+/// effect exactly once.
 fn count(cluster: &Cluster, router: usize, writer: u64, (done, stop): (&AtomicU64, &AtomicBool)) {
     for step in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let key = json!({"id": {"S": format!("{writer}-{}", step % KEYS_PER_WRITER)}});
@@ -27,7 +28,7 @@ fn count(cluster: &Cluster, router: usize, writer: u64, (done, stop): (&AtomicU6
     }
 }
 
-/// Stops the writers, also if the test panics.
+/// A guard that stops the writers when it is dropped, even if the test panics.
 struct Stop<'a>(&'a AtomicBool);
 
 impl Drop for Stop<'_> {

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Node, eventually};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The long timeouts are for a loaded machine.
+/// The timeouts are long, so that the tests also pass on a loaded machine.
 const SETTINGS: &str = "election_timeout_ms = 1000\nsplit_bytes = 4096\nheal_after = 4";
 
 const ITEMS: usize = 40;
@@ -13,7 +13,7 @@ fn item(number: usize) -> Value {
     json!({"id": {"S": format!("song-{number}")}, "text": {"S": "x".repeat(400)}})
 }
 
-/// Three nodes in three zones, with a table of at least four partitions.
+/// Starts three nodes in three zones, with a table of at least four partitions.
 fn split_cluster() -> (Cluster, Vec<Node>) {
     let cluster = Cluster::new(3, SETTINGS);
     let start = |(id, zone)| cluster.start(id, &["--bootstrap", "--zone", zone]);
@@ -38,7 +38,8 @@ fn split_cluster() -> (Cluster, Vec<Node>) {
     (cluster, nodes)
 }
 
-/// Waits until every partition has a leader and three copies, and they pass a test.
+/// Waits until every partition has a leader and three storage replicas, and `test` accepts the list
+/// of partitions. Returns that list.
 fn partitions_when(cluster: &Cluster, at: usize, test: impl Fn(&[Value]) -> bool) -> Vec<Value> {
     eventually(|| {
         let document = cluster.route(at, "GET /ringleader/partitions")?;
@@ -56,7 +57,7 @@ fn holders(partitions: &[Value]) -> BTreeSet<u64> {
     replicas.map(|it| it["node"].as_u64().unwrap()).collect()
 }
 
-/// Waits until a node is a member of so many groups.
+/// Waits until `test` accepts the number of groups of which `node` is a member.
 fn await_replicas(cluster: &Cluster, at: usize, node: u64, test: impl Fn(u64) -> bool) {
     eventually(|| {
         let nodes = cluster.route(at, "GET /ringleader/cluster")?["nodes"].take();
@@ -131,7 +132,7 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
     let silent = format!("{}: no answer", cluster.peer_address(1));
     cluster.expect("repair --config 3.toml --wait 0", 3, &silent);
 
-    // They come back without being told of any peer.
+    // The joined nodes restart without any peer address in their arguments.
     let _joined =
         [(3, "a"), (4, "b"), (5, "c")].map(|(place, zone)| cluster.start(place, &["--zone", zone]));
     assert_items(&cluster, 5);
@@ -156,7 +157,8 @@ fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane()
         Some(cluster.run("repair --config 2.toml")).filter(|it| it.0 == 0).ok_or(String::new())
     });
     nodes.push(cluster.start(2, &["--zone", "c"]));
-    // Its replicas are gone, so the other two have a majority only if it has got new ones.
+    // Node 2 has lost its replicas. It can help form a majority only after it has received new
+    // replicas.
     eventually(|| {
         let all = partitions_when(&cluster, 2, |_| true);
         all.iter().any(|it| it["leader"] == 2).then_some(()).ok_or(format!("{all:?}"))
@@ -169,7 +171,8 @@ fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane()
     }
     let all = partitions_when(&cluster, 3, |all| holders(all).len() == 5);
     assert_items(&cluster, 2);
-    // Without nodes 0 and 1 the control group has no majority, but a partition that has moved has.
+    // Without nodes 0 and 1, the control group has no majority, but a partition that has moved to
+    // other nodes still has a majority.
     drop(nodes.drain(..2));
     let error = cluster.route(2, "GET /ringleader/partitions").unwrap_err();
     assert!(error.contains("503") && error.contains("control plane does not answer"), "{error}");

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 const CACHE: &str = "export RINGLEADER_ROUTER_CACHE_BYTES=1000000 RINGLEADER_ROUTER_CACHE_TTL=3600";
 
-/// Sends a request with a token, and replaces that by the answer's.
+/// Sends a request with the session token `token`, and replaces the token with the one from the
+/// response.
 fn ask(
     cluster: &Cluster,
     id: usize,

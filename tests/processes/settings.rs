@@ -1,4 +1,4 @@
-//! The settings that belong to the cluster.
+//! Tests the cluster-wide settings.
 
 use crate::cluster::{Cluster, until};
 use crate::members::KEYS;

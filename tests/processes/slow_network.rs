@@ -1,4 +1,5 @@
-//! A cluster with default settings restarts and serves, although its name server or its links are slow.
+//! Tests that a cluster with default settings restarts and serves requests even if its name server
+//! or its links are slow.
 
 use crate::cluster::{Cluster, Node, eventually};
 use crate::encrypted::issue;
@@ -9,11 +10,11 @@ use std::sync::mpsc::channel;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-/// Half of the round trip.
+/// The one-way delay of a slow link, which is half of its round trip.
 const DELAY: Duration = Duration::from_millis(200);
 
-/// Replaces the C library's lookup of names that end in `.test`. The file `dns` holds the seconds that a lookup takes, or
-/// -1 if it fails.
+/// C source that replaces the C library's lookup of names that end in `.test`. The file `dns`
+/// contains the number of seconds that a lookup takes, or -1 to make lookups fail.
 #[cfg(target_os = "linux")]
 const RESOLVER: &str = r#"
 #define _GNU_SOURCE
@@ -36,7 +37,7 @@ int getaddrinfo(const char *name, const char *port, const struct addrinfo *hints
 }
 "#;
 
-/// Has all nodes reach each other at other addresses.
+/// Reconfigures all nodes to reach each peer at the address that `route` returns for it.
 fn reroute(cluster: &Cluster, route: impl Fn(&str) -> String) {
     for address in [0, 1, 2].map(|it| cluster.peer_address(it)) {
         let [from, to] = [&address, &route(&address)].map(|it| format!("\naddress = \"{it}\""));
@@ -83,7 +84,8 @@ fn a_cluster_restarts_with_lookups_of_five_seconds_and_outlives_its_name_server(
     serves(&cluster, &[0, 1, 2], "slow");
     cluster.await_health(0, r#""status":"healthy""#);
 
-    // Without a name server, a node that restarts finds nobody. Once it does, the others use its last good address.
+    // Without a name server, a restarted node cannot find its peers. Once it has numeric addresses
+    // for them, they reach it at its last resolved address.
     lookups_take("-1");
     cluster.await_health(0, "the name lookup fails");
     drop(third);
@@ -95,7 +97,7 @@ fn a_cluster_restarts_with_lookups_of_five_seconds_and_outlives_its_name_server(
     serves(&cluster, &[0, 1, 2], "away");
 }
 
-/// Passes on what arrives, after [`DELAY`].
+/// Forwards all bytes from `from` to `to`, each after [`DELAY`].
 fn pass_on(mut from: TcpStream, mut to: TcpStream) {
     let (queue, queued) = channel::<(Instant, Vec<u8>)>();
     to.set_nodelay(true).unwrap();
@@ -114,7 +116,7 @@ fn pass_on(mut from: TcpStream, mut to: TcpStream) {
     });
 }
 
-/// Returns an address that leads to this one over a slow link.
+/// Starts a proxy that simulates a slow link to `address`, and returns the proxy's address.
 fn distant(address: &str) -> String {
     let (listener, address) = (TcpListener::bind("127.0.0.1:0").unwrap(), address.to_owned());
     let own = listener.local_addr().unwrap().to_string();
@@ -122,7 +124,7 @@ fn distant(address: &str) -> String {
         for near in listener.incoming().flatten() {
             let address = address.clone();
             thread::spawn(move || {
-                // This stands for the round trip of TCP's own handshake.
+                // Simulate the round trip of the TCP handshake.
                 sleep(2 * DELAY);
                 if let Ok(far) = TcpStream::connect(address) {
                     pass_on(near.try_clone().unwrap(), far.try_clone().unwrap());
@@ -149,7 +151,7 @@ fn a_cluster_restarts_and_fails_over_with_a_round_trip_of_400_ms_over_tls() {
     let mut nodes = start_all(&cluster, "true", &[]).map(Some);
     serves(&cluster, &[0, 1, 2], "restarted");
     cluster.await_health(0, r#""status":"healthy""#);
-    // The leader lasts, both under requests and while its group sleeps.
+    // The leader must not change, either under requests or while its group sleeps.
     let leadership = || ["leader", "term"].map(|it| cluster.status(0)[it].as_u64());
     let before =
         eventually(|| Some(leadership()).filter(|it| it[0].is_some()).ok_or(String::new()));

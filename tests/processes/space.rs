@@ -1,4 +1,5 @@
-//! Deleted data leaves the disk, and a full disk stops only the writes that add data.
+//! Tests that deleting data frees disk space, and that a full disk blocks only the writes that add
+//! data.
 
 use crate::cluster::{Cluster, Node, eventually, until};
 use crate::damage::store_files;
@@ -26,7 +27,7 @@ fn fill(cluster: &Cluster, table: &str) {
     }
 }
 
-/// Waits until the store's files take about as much as this many full tables.
+/// Waits until the store's files take about as much space as `tables` full tables.
 fn await_tables(cluster: &Cluster, tables: u64) {
     let table_bytes = u64::from(ITEMS) * ITEM_BYTES as u64;
     eventually(|| {
@@ -99,7 +100,7 @@ fn a_node_whose_disk_is_full_takes_no_hints() {
     drop(third);
     let hints =
         |id| cluster.route(id, "GET /ringleader/kv").unwrap()["hint_bytes"].as_u64().unwrap();
-    // Either node is the fallback of half of the stopped node's keys.
+    // Each of the two running nodes is the fallback for half of the stopped node's keys.
     let leaves_hint = |key: &usize| {
         let before = hints(0);
         let _ = cluster.route(key % 2, &format!("PUT /kv/carts/{key}?sloppy=true"));
@@ -147,7 +148,8 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
     cluster.expect(&safe_to_stop(1), 1, "on disks with room");
     until(|| cluster.run(&safe_to_stop(2)).0 == 0);
 
-    // Without node 1 the groups need the full disk, so a node with room must take over while node 1 is away.
+    // Without node 1, the groups need the full disk for a majority. A node with free space must
+    // therefore take over while node 1 is down.
     second.stop();
     cluster.await_health(0, "writes are refused for a full disk");
     let _large = start(large, 1 << 31, &join);
@@ -169,8 +171,8 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
     cluster.await_health(0, "\"healthy\"");
 }
 
-/// A group of two cannot do without node 1. That node may lead or follow, and each node is asked, so the refusal takes every
-/// path.
+/// A group of two needs node 1 for every write. Node 1 may be the leader or a follower, and the
+/// test sends requests to both nodes, so it covers every path that a refusal can take.
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
@@ -189,7 +191,7 @@ fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     eventually(|| cluster.route_with(0, "PUT /kv/carts", r#"{"n": 2}"#));
     nodes.into_iter().for_each(Node::stop);
 
-    // The log stays in its first segment, so only the deleted table can make room.
+    // The log stays within its first segment, so only deleting the table can free space.
     let _nodes = start(&[]);
     let segments = || std::fs::read_dir(cluster.path("data-1/log")).unwrap().flatten();
     eventually(|| {

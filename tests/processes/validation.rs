@@ -21,7 +21,8 @@ fn put_and_read(cluster: &Cluster, numbers: Range<usize>) {
     }
 }
 
-/// The first validation comes after a run in which clients could notice nothing, and in which no node has restarted.
+/// The first validation covers a run in which no node has restarted and clients could not have
+/// noticed any fault.
 #[test]
 fn a_cluster_that_is_killed_obeys_the_models() {
     let cluster = Cluster::new(3, "flight_dir = \"flights\"");
@@ -41,12 +42,14 @@ fn a_cluster_that_is_killed_obeys_the_models() {
         assert_eq!(check["verdict"], "holds", "{check}");
     }
 
-    // Every node has heard from another, or it would have served no read.
+    // One node's recording is incomplete by itself. The node has served a read, so it must have
+    // received messages from another node.
     cluster.expect("validate flights/node-0-1.recording", 3, "the recordings are incomplete");
 }
 
-/// Each directory holds the `flights` of a `jepsen run --validate` whose history was linearizable: one of the server
-/// under `kill-all`, and one of each mutant without faults. They are in version 1 of the format, and never change.
+/// Each directory of the fixture contains the `flights` of a `jepsen run --validate` whose history
+/// was linearizable. One run is of the unchanged server under `kill-all`, and there is one run
+/// without faults for each mutant. The recordings are in version 1 of the format, and never change.
 #[test]
 fn saved_recordings_keep_their_verdicts() {
     let cluster = Cluster::new(0, "");

@@ -1,4 +1,5 @@
-//! The metrics and the log say where slow requests wait, and what a node has written.
+//! Tests that the metrics and the log show where slow requests wait, and how much a node has
+//! written.
 
 use crate::cluster::{Cluster, eventually, until};
 use rustix::process::{Signal, kill_process};
@@ -20,7 +21,8 @@ fn leader_of(cluster: &Cluster) -> usize {
     })
 }
 
-/// Sends some puts through a node, and returns the stage in which each node's writes have waited longest meanwhile.
+/// Sends a few puts through one node. Returns, for each node, the stage in which its writes waited
+/// longest during that time.
 fn longest_waits(cluster: &Cluster, through: usize) -> [&'static str; 3] {
     let scrape = || [0, 1, 2].map(|id| cluster.text(id, "GET /metrics"));
     let before = scrape();
@@ -40,7 +42,7 @@ fn longest_waits(cluster: &Cluster, through: usize) -> [&'static str; 3] {
 
 #[test]
 fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
-    // The delay stays below the 400 ms at which a leader would move.
+    // The injected delay stays below 400 ms, at which leadership would move to another node.
     let cluster = Cluster::new(3, "election_timeout_ms = 2000");
     let set_disk = |id: usize, number: u64, delay_ms: u64| {
         let text = format!("number = {number}\ndisk.sync_delay_ms = {delay_ms}\n");
@@ -75,7 +77,8 @@ fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
     }
     assert_eq!(longest_waits(&cluster, leader)[leader], "log_sync");
 
-    // A busy machine may yet make the leader move, so from here on every disk is slow and any node may log the line.
+    // On a busy machine, leadership may still move. So from here on every disk is slow, and any
+    // node may log the line.
     for follower in followers {
         slow_down(follower, 4, 120);
     }
@@ -93,7 +96,8 @@ fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
     assert!(!slow_lines().contains("secret"), "{}", slow_lines());
 }
 
-/// The peers of a paused node dial it again when it resumes, and drop the answers that they have for it meanwhile.
+/// When a paused node resumes, its peers reconnect to it. While they reconnect, they drop their
+/// responses to that node.
 #[test]
 #[ignore = "slow"]
 fn a_write_does_not_wait_for_an_answer_that_a_new_connection_has_lost() {

@@ -3,20 +3,20 @@
 use ringleader_core::group::Drift;
 use ringleader_core::ids::Tick;
 
-/// How far the rate of a clock may be off, as in production.
+/// The largest error in a clock's rate. Production assumes the same bound.
 pub(crate) const DRIFT: Drift = Drift { parts: 1, of: 10 };
 
-/// The rates that [`DRIFT`] allows, in parts of a million.
+/// The slowest rate that [`DRIFT`] allows, in parts per million.
 pub(crate) const RATE_MIN: u64 = 1_000_000 - 100_000;
-/// The fastest one.
+/// The fastest rate that `DRIFT` allows, in parts per million.
 pub(crate) const RATE_MAX: u64 = 1_000_000 + 100_000;
 
-/// Counts microseconds from its start, at a rate that may change.
+/// A clock that counts microseconds since its start, at a rate that may change.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    /// When the rate was last set, in true time and by the clock.
+    /// The moment when the rate was last set, in true time and as shown by this clock.
     set: (u64, u64),
-    /// Parts of a million.
+    /// The clock's speed relative to true time, in parts per million.
     rate: u64,
 }
 
@@ -31,7 +31,7 @@ impl Clock {
         Tick(at + (now - since) * self.rate / 1_000_000)
     }
 
-    /// The first moment of true time at which the clock shows at least this.
+    /// Returns the earliest true time at which the clock shows at least `tick`.
     pub(crate) fn when(&self, tick: Tick) -> u64 {
         let (since, at) = self.set;
         since + (tick.0.saturating_sub(at) * 1_000_000).div_ceil(self.rate)

@@ -1,16 +1,17 @@
-//! The delays of a simulated network or disk, and the rates at which the network harms messages.
+//! The delays of a simulated network or disk, and the rates at which the network loses, duplicates,
+//! reorders and corrupts messages.
 
 use crate::random::Random;
 
 /// One millisecond of virtual time, in microseconds.
 pub const MS: u64 = 1_000;
 
-/// A least time, and the bound of a random addition, in microseconds.
+/// A random delay, given as a minimum and a jitter in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
-    /// At least this.
+    /// The minimum delay.
     pub least: u64,
-    /// And up to this more.
+    /// The largest random amount that is added to the minimum.
     pub jitter: u64,
 }
 
@@ -20,17 +21,17 @@ impl Latency {
     }
 }
 
-/// What the network does to messages; shares are parts of a million.
+/// How the network treats messages. The probabilities are in parts per million.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     /// How long a message takes.
     pub delay: Latency,
-    /// Lost.
+    /// The probability that a message is lost.
     pub loss: u32,
-    /// Delivered twice.
+    /// The probability that a message is delivered twice.
     pub duplicate: u32,
-    /// Held back, so that later ones overtake it.
+    /// The probability that a message is held back, so that later messages overtake it.
     pub reorder: u32,
-    /// Delivered with a flipped bit.
+    /// The probability that a message is delivered with a flipped bit.
     pub corrupt: u32,
 }

@@ -3,7 +3,8 @@
 use ringleader_core::group::{Entry, Message};
 use ringleader_wire::Command;
 
-/// A message in a few words, and whether it is one of those that only repeat what is known.
+/// Returns a short description of a message, and whether it is a routine message such as a
+/// heartbeat.
 pub(crate) fn describe_message(message: &Message<Command>) -> (String, bool) {
     let entries = |entries: &[Entry<Command>]| match entries {
         [] => "nothing".to_owned(),

@@ -1,10 +1,12 @@
-//! A digest of everything that happens, in order: equal for equal runs.
+//! A digest of all events of a run, in order. Identical runs have the same digest.
 
 use std::hash::Hasher;
 
-/// A running hash: per word a multiplication whose upper half is folded into the lower. (Without the
-/// fold the top byte of a word reaches only the bottom of the next, where neighbours cancel it.) No
-/// adversary chooses what it sees.
+/// A running hash. It is not cryptographic, because no adversary chooses its input.
+///
+/// Each word is mixed in with a multiplication, and the upper half of the product is folded into
+/// the lower half. Without the fold, the top byte of a word would affect only the bottom of the
+/// next word, where neighboring words could cancel it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Digest(u64);
 
@@ -21,7 +23,7 @@ impl Digest {
     }
 }
 
-/// The digest of some bytes.
+/// Returns the digest of some bytes.
 pub(crate) fn of(bytes: &[u8]) -> u64 {
     let mut digest = Digest::new();
     digest.write(bytes);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::{AddAssign, Index, IndexMut};
 
-/// A kind of fault. Counted when it had an effect, not when it was planned.
+/// A kind of fault. A fault is counted when it has an effect, not when it is planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FaultKind {
     /// A message was lost.
@@ -20,7 +20,7 @@ pub enum FaultKind {
     OneWayCut,
     /// A process was killed. Its unsynced writes stayed in the page cache.
     Kill,
-    /// A node lost power: what was not synced is gone, or some of it.
+    /// A node lost power, and with it some or all of its unsynced writes.
     PowerLoss,
     /// All nodes lost power at once.
     AllDown,
@@ -28,7 +28,7 @@ pub enum FaultKind {
     Pause,
     /// A clock changed its rate, within the bound.
     ClockRate,
-    /// A write of the log took long.
+    /// A write to the log was slow.
     SlowDisk,
     /// A write of the log failed.
     WriteError,
@@ -36,7 +36,7 @@ pub enum FaultKind {
     SyncError,
     /// A disk was full when the log needed room.
     DiskFull,
-    /// A bit of a durable record of the log flipped: the node refuses to start.
+    /// A bit flipped in a durable log record, so the node refuses to start.
     LogDamage,
     /// A bit of the tree flipped, and the tree was refused.
     TreeDamage,
@@ -46,17 +46,17 @@ pub enum FaultKind {
     CrashInCheckpoint,
     /// A node lost power during an operation on its tree.
     CrashInTree,
-    /// A node's disks were gone.
+    /// A node lost its disks.
     DiskLoss,
     /// A process ended while a write of its log was in flight.
     CrashInWrite,
-    /// A power loss took unsynced sectors.
+    /// A power loss discarded unsynced sectors.
     LostWrites,
-    /// A power loss took some unsynced sectors and left others.
+    /// A power loss discarded some unsynced sectors and kept others.
     TornWrite,
 }
 
-/// How many kinds there are.
+/// The number of kinds of fault.
 const KINDS: usize = 24;
 
 impl FaultKind {
@@ -88,7 +88,7 @@ impl FaultKind {
         Self::TornWrite,
     ];
 
-    /// Its name in reports.
+    /// Returns the name of this kind in reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -126,18 +126,18 @@ impl fmt::Display for FaultKind {
     }
 }
 
-/// How often each kind had an effect.
+/// How often each kind of fault had an effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultCounts([u64; KINDS]);
 
 impl FaultCounts {
-    /// All of them together.
+    /// Returns the total over all kinds.
     #[must_use]
     pub fn sum(&self) -> u64 {
         self.0.iter().sum()
     }
 
-    /// The kinds that never had an effect.
+    /// Returns the kinds that never had an effect.
     pub fn missing(&self) -> impl Iterator<Item = FaultKind> {
         FaultKind::ALL.into_iter().filter(|&kind| self[kind] == 0)
     }

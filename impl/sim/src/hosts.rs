@@ -1,4 +1,5 @@
-//! The earlier entry to the simulation of a cluster. It runs [`crate::server`] with [`Preset::Hosts`].
+//! The older entry point for simulating a cluster. It runs [`crate::server`] with
+//! [`Preset::Hosts`].
 
 use crate::server::{self, Plan, Preset};
 use crate::violation::Violation;
@@ -14,8 +15,8 @@ pub struct Report {
     pub counts: BTreeMap<&'static str, u64>,
 }
 
-/// Runs one seed, in which clients perform so many operations. With `log`, it is called with a line for each
-/// request, fault and log entry.
+/// Runs one seed with the given number of client operations. If `log` is given, it is called with a
+/// line for each request, fault and log entry.
 #[must_use]
 pub fn run_seed(seed: u64, operations: u32, log: Option<fn(&str)>) -> Report {
     let report = server::run(&Plan::of_seed(seed, operations, Preset::Hosts), log);

@@ -31,8 +31,8 @@
 //! # Ok::<(), BoxError>(())
 //! ```
 //!
-//! [`machine`] does the same for a protocol of your own. Neither needs the default feature `server`, which builds the
-//! whole database for the program `simulate`.
+//! [`machine`] runs a protocol of your own under faults in the same way. Neither module needs the
+//! default feature `server`, which builds the whole database for the program `simulate`.
 
 // | Modules, in reading order | Contents |
 // |---|---|

@@ -19,16 +19,17 @@ pub(crate) struct Envelope {
     pub(crate) message: Message<Command>,
 }
 
-/// One in so many messages goes through its encoded form also where no bit flips.
+/// On average, one in this many uncorrupted messages is also encoded and decoded, to test the
+/// encoding.
 const ENCODED_EVERY: u64 = 64;
 
-/// All links.
+/// The state of all links between the nodes.
 pub(crate) struct Network {
     pub(crate) plan: conditions::Network,
     nodes: u8,
-    /// How many network partitions affect each link: one-way and both ways.
+    /// The number of one-way partitions and of two-way partitions that affect each link.
     cuts: Vec<(u32, u32)>,
-    /// When the last message of each link arrives.
+    /// The arrival time of the last message on each link.
     last: Vec<u64>,
     pub(crate) random: Random,
 }
@@ -69,10 +70,11 @@ impl Network {
             conditions::Network { loss: 0, duplicate: 0, reorder: 0, corrupt: 0, ..self.plan };
     }
 
-    /// When a message arrives: never, once or twice.
+    /// Sends a message, and returns its arrival times. It may arrive never, once or twice.
     ///
     /// # Errors
-    /// When its encoded form does not say the same, or a damaged form is accepted.
+    /// Fails if the message changes when it is encoded and decoded, or if a corrupted encoding is
+    /// accepted.
     pub(crate) fn send(
         &mut self,
         now: u64,
@@ -83,7 +85,8 @@ impl Network {
         self.send_frame(now, envelope.from, envelope.to, frame, counts)
     }
 
-    /// The same for any frame, which is made only if it goes through its encoded form.
+    /// Sends any frame, like `send`. The closure `frame` is called only if the frame is going to be
+    /// encoded.
     pub(crate) fn send_frame(
         &mut self,
         now: u64,
@@ -132,7 +135,8 @@ fn count(cuts: &mut u32, begins: bool) {
     *cuts = if begins { *cuts + 1 } else { cuts.saturating_sub(1) };
 }
 
-/// Takes a message through its encoded form; with a flipped bit it must be refused.
+/// Encodes and decodes a frame, and checks that it is unchanged. If `corrupt` is set, flips a bit
+/// and checks that the frame is refused.
 fn encoded(frame: &Frame, corrupt: bool, random: &mut Random) -> Result<(), Violation> {
     let mut bytes = Vec::new();
     frame::encode_into(frame, &mut bytes);
@@ -142,7 +146,8 @@ fn encoded(frame: &Frame, corrupt: bool, random: &mut Random) -> Result<(), Viol
     }
     let mut stream = BytesMut::from(&bytes[..]);
     match frame::take(&mut stream) {
-        // The length field grew, so the stream would wait for more bytes.
+        // `Ok(None)` means that the flip increased the length field, so the stream would wait for
+        // more bytes.
         Err(_) | Ok(None) if corrupt => Ok(()),
         Ok(Some(taken)) if !corrupt && taken == *frame => Ok(()),
         other => {

@@ -5,8 +5,9 @@ use std::collections::{BinaryHeap, VecDeque};
 
 #[derive(Debug)]
 struct Entry<H> {
-    /// Its time and, below that, its number: as one number they are compared without a branch, which a
-    /// processor would guess wrong half of the time.
+    /// The entry's time in the upper half, and its sequence number in the lower half. A single
+    /// number can be compared without a branch, which the processor would mispredict half of the
+    /// time.
     order: u128,
     what: H,
 }
@@ -30,7 +31,7 @@ impl<H> PartialEq for Entry<H> {
 impl<H> Eq for Entry<H> {}
 
 impl<H> Ord for Entry<H> {
-    /// The heap yields the greatest first: that is the earliest.
+    /// Reverses the order, so that the max-heap yields the earliest entry first.
     fn cmp(&self, other: &Self) -> Ordering {
         other.order.cmp(&self.order)
     }
@@ -41,7 +42,8 @@ impl<H> PartialOrd for Entry<H> {
         Some(self.cmp(other))
     }
 
-    /// What the heap asks for, without a way through an [`Ordering`].
+    /// Compares directly, without going through an [`Ordering`]. This is the method that the heap
+    /// calls.
     fn le(&self, other: &Self) -> bool {
         other.order <= self.order
     }
@@ -51,7 +53,7 @@ impl<H> PartialOrd for Entry<H> {
 #[derive(Debug)]
 pub(crate) struct Queue<H> {
     heap: BinaryHeap<Entry<H>>,
-    /// What was arranged in the order of time, the earliest first.
+    /// The entries that were scheduled with `arrange_in_order`, earliest first.
     in_order: VecDeque<Entry<H>>,
     arranged: u64,
 }
@@ -68,8 +70,9 @@ impl<H> Queue<H> {
         self.heap.push(Entry::new(at, self.arranged, what));
     }
 
-    /// The same for what always happens after the same time: most of it is outdated by then, and would
-    /// only make the heap deep.
+    /// Schedules an event that is no earlier than any previous event scheduled with this method,
+    /// such as a timeout of fixed length. These events bypass the heap. Most are obsolete by the
+    /// time they are due, and would only make the heap deeper.
     pub(crate) fn arrange_in_order(&mut self, at: u64, what: H) {
         assert!(self.in_order.back().is_none_or(|last| last.at() <= at), "later than those before");
         self.arranged += 1;
@@ -77,7 +80,7 @@ impl<H> Queue<H> {
     }
 
     pub(crate) fn next(&mut self) -> Option<(u64, H)> {
-        // The greater one is the earlier one.
+        // The order is reversed, so the greater entry is the earlier entry.
         let entry = if self.in_order.front() > self.heap.peek() {
             self.in_order.pop_front()
         } else {

@@ -1,58 +1,58 @@
-//! Seeded randomness (splitmix64, Steele et al. 2014): a seed names a run.
+//! Seeded randomness (splitmix64, Steele et al. 2014). A seed determines a whole run.
 
 /// A generator of pseudo-random numbers.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The generator of a seed.
+    /// Creates the generator for a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(mix(seed ^ 0x5851_f42d_4c95_7f2d))
     }
 
-    /// A generator of its own for a part of the run, so that a part that draws more or less does not
-    /// change what the others draw.
+    /// Creates an independent generator for one part of a run. If that part draws more or fewer
+    /// numbers, the other parts still draw the same numbers.
     #[must_use]
     pub fn fork(seed: u64, part: u64) -> Self {
         Self(mix(mix(seed).wrapping_add(part.wrapping_mul(0x9e37_79b9_7f4a_7c15))))
     }
 
-    /// The next number.
+    /// Returns the next number.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         mix(self.0)
     }
 
-    /// A number below `bound`, which must not be 0.
+    /// Returns a number below `bound`, which must not be 0.
     ///
     /// # Panics
-    /// Never: half of a product of two numbers is one.
+    /// Never panics, because the upper half of a `u128` fits in a `u64`.
     pub fn below(&mut self, bound: u64) -> u64 {
         // The bias is 2^-64 times the bound, which is negligible.
         let product = u128::from(self.draw()) * u128::from(bound);
         u64::try_from(product >> 64).expect("the upper half of a product of two u64")
     }
 
-    /// A number from `least` to `most`, both included.
+    /// Returns a number from `least` to `most`, inclusive.
     pub fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.below(most - least + 1)
     }
 
-    /// An index into `length` things, which must not be 0.
+    /// Returns an index below `length`, which must not be 0.
     ///
     /// # Panics
-    /// Never: it is below a `usize`.
+    /// Never panics, because the result is less than a `usize`.
     pub fn index(&mut self, length: usize) -> usize {
         usize::try_from(self.below(length as u64)).expect("below a usize")
     }
 
-    /// One of these.
+    /// Returns a random element of `from`.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.index(from.len())]
     }
 
-    /// True with this probability, in parts per million.
+    /// Returns true with the given probability, in parts per million.
     pub fn chance(&mut self, per_million: u32) -> bool {
         per_million > 0 && self.below(1_000_000) < u64::from(per_million)
     }

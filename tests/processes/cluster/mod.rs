@@ -1,4 +1,5 @@
-//! The fixture of all tests that run servers: processes on a temporary directory, and a minimal client for them.
+//! The shared fixture of all tests that run servers. It starts processes in a temporary directory,
+//! and has a minimal client for them.
 
 pub(crate) mod port;
 
@@ -11,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// Only a failing test waits this long.
+/// The limit on every wait. Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The variable by which `model mutants` selects one of the mutants in a build.
+/// The environment variable with which `model mutants` selects one of the mutants in a build.
 const MUTANT: &str = "RINGLEADER_MUTANT";
 
 /// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
@@ -36,7 +37,8 @@ pub(crate) fn until(mut holds: impl FnMut() -> bool) {
     eventually(|| holds().then_some(()).ok_or_else(|| "the condition never held".to_owned()));
 }
 
-/// Unpacks `fixtures/NAME.tar.gz` into a directory. The files get the present time.
+/// Unpacks `fixtures/NAME.tar.gz` into a directory. The files get the current time as their
+/// modification time.
 pub(crate) fn unpack_fixture(name: &str, directory: &Path) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/processes/fixtures");
     let archive = fixtures.join(format!("{name}.tar.gz"));
@@ -44,10 +46,10 @@ pub(crate) fn unpack_fixture(name: &str, directory: &Path) {
     assert!(tar.unwrap().success(), "cannot unpack the fixture {name}");
 }
 
-/// A running server. Dropping it kills the process, so it makes no final checkpoint.
+/// A running server. Dropping it kills the process, so the server writes no final checkpoint.
 pub(crate) struct Node {
     process: Child,
-    /// The file that holds its standard error.
+    /// The file that receives the process's standard error.
     log: PathBuf,
 }
 
@@ -95,12 +97,13 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Configures `count` replicas that know each other. `settings` are further lines of TOML.
+    /// Configures `count` replicas that list each other as peers. `settings` contains extra lines
+    /// of TOML.
     pub(crate) fn new(count: usize, settings: &str) -> Self {
         Self::in_directory(tempfile::tempdir().unwrap(), count, settings)
     }
 
-    /// The same in a directory that may hold data already.
+    /// Configures replicas like `new`, but in a given directory, which may already contain data.
     pub(crate) fn in_directory(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
         let ports = || (0..count).map(|_| port::free()).collect::<Vec<_>>();
         let (api_ports, peer_ports) = (ports(), ports());
@@ -118,7 +121,8 @@ impl Cluster {
         Self { directory, api_ports, peer_ports }
     }
 
-    /// Configures a node that knows no other, and returns the number by which tests name it.
+    /// Configures a node with no peers, and returns the index by which the test refers to that
+    /// node.
     pub(crate) fn configure_joining(&mut self, settings: &str) -> usize {
         let (place, api, peer) = (self.api_ports.len(), port::free(), port::free());
         let text = format!(
@@ -135,7 +139,7 @@ impl Cluster {
         self.directory.path().join(name)
     }
 
-    /// Where a node serves clients.
+    /// Returns the address at which a node serves clients.
     pub(crate) fn address(&self, id: usize) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.api_ports[id]).into()
     }
@@ -156,7 +160,8 @@ impl Cluster {
         std::fs::write(path, text.replace(from, to)).unwrap();
     }
 
-    /// Makes a stopped node believe its machine's clock at the next start.
+    /// Deletes a stopped node's saved time, so that the node accepts its machine's clock at the
+    /// next start.
     pub(crate) fn forget_time(&self, id: usize) {
         let _ = std::fs::remove_file(self.path(format!("data-{id}/clock.json")));
     }
@@ -168,7 +173,7 @@ impl Cluster {
         assert!(copied.unwrap().success());
     }
 
-    /// Waits until the health report of a node has some words.
+    /// Waits until a node's health report contains `words`.
     pub(crate) fn await_health(&self, id: usize, words: &str) {
         eventually(|| {
             let report = self.text(id, "GET /ringleader/health");
@@ -176,8 +181,8 @@ impl Cluster {
         });
     }
 
-    /// Waits until a node reports these kinds of problem, each with a remedy that has some words. Then applies the remedy, and
-    /// waits until those problems have ended.
+    /// Waits until a node reports the given kinds of problem, each with a remedy that contains
+    /// `words`. Then calls `apply`, and waits until the problems are gone.
     #[track_caller]
     pub(crate) fn apply_remedy<T>(
         &self,
@@ -211,18 +216,21 @@ impl Cluster {
         (output.status.code().unwrap(), said)
     }
 
-    /// Runs the program, and demands its exit code and some of its words.
+    /// Runs the program, and asserts that it exits with `code` and that its output contains
+    /// `words`.
     pub(crate) fn expect(&self, line: &str, code: i32, words: &str) {
         let (found, said) = self.run(line);
         assert!(found == code && said.contains(words), "{line}: exit code {found}: {said}");
     }
 
-    /// The server binary, to be run in the cluster's directory.
+    /// Returns a command that runs the server binary in the cluster's directory.
     pub(crate) fn command(&self) -> Command {
         self.command_after("true")
     }
 
-    /// The same, after a command of the shell. It finds no AWS key of the user who runs the tests.
+    /// Returns a command that runs the shell command `setup` and then the server binary. The
+    /// environment is cleared, so that the binary cannot find the AWS keys of the user who runs the
+    /// tests.
     fn command_after(&self, setup: &str) -> Command {
         let mut command = Command::new("/bin/sh");
         command.args([
@@ -241,19 +249,21 @@ impl Cluster {
         self.start_after("true", id, arguments)
     }
 
-    /// The same, after a command of the shell such as `ulimit`.
+    /// Runs the shell command `setup`, such as `ulimit`, then starts a node and waits until it
+    /// listens.
     pub(crate) fn start_after(&self, setup: &str, id: usize, arguments: &[&str]) -> Node {
         let mut command = self.command_after(setup);
         command.args(["serve", "--config", &format!("{id}.toml")]).args(arguments);
         self.launch(id, command)
     }
 
-    /// Starts a stand-alone router that joins a peer address. Returns the id under which to ask it.
+    /// Starts a stand-alone router that joins the cluster through the peer address `join`. Returns
+    /// the id to use for requests to the router, and its process.
     pub(crate) fn start_router(&mut self, join: &str) -> (usize, Node) {
         self.start_router_after("true", join)
     }
 
-    /// The same, after a command of the shell.
+    /// Starts a router like `start_router`, after running the shell command `setup`.
     pub(crate) fn start_router_after(&mut self, setup: &str, join: &str) -> (usize, Node) {
         let id = self.api_ports.len();
         self.api_ports.push(port::free());
@@ -272,7 +282,7 @@ impl Cluster {
         node
     }
 
-    /// What the node's last process wrote to standard error.
+    /// Returns what the node's most recent process wrote to standard error.
     pub(crate) fn log(&self, id: usize) -> String {
         std::fs::read_to_string(self.path(format!("{id}.log"))).unwrap()
     }
@@ -281,7 +291,7 @@ impl Cluster {
         self.exchange_with(id, line, "", operation, body)
     }
 
-    /// The whole response to a request with further header lines.
+    /// Sends a request with the extra header lines `headers`, and returns the whole response.
     pub(crate) fn exchange_with(
         &self,
         id: usize,
@@ -319,12 +329,12 @@ impl Cluster {
         body_of(self.exchange(id, line, "", body))
     }
 
-    /// The whole response to a request without a body, whatever its status.
+    /// Sends a request without a body, and returns the whole response, whatever its status.
     pub(crate) fn text(&self, id: usize, line: &str) -> String {
         self.exchange(id, line, "", "").unwrap()
     }
 
-    /// The sum of a metric's series.
+    /// Returns the sum of all series of a metric.
     pub(crate) fn metric(&self, id: usize, name: &str) -> u64 {
         let text = self.text(id, "GET /metrics");
         let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
@@ -335,12 +345,13 @@ impl Cluster {
         self.route(id, "GET /ringleader/status").unwrap()
     }
 
-    /// Retries a request, which must be idempotent, until it succeeds: there may be no leader yet.
+    /// Retries a request until it succeeds, because there may be no leader yet. The request must be
+    /// idempotent.
     pub(crate) fn call(&self, id: usize, operation: &str, request: &Value) -> Value {
         eventually(|| self.ask(id, operation, request))
     }
 
-    /// The `dynamodb` member of every record of a stream, shard by shard.
+    /// Returns the `dynamodb` member of every record of a stream, shard by shard.
     pub(crate) fn stream_records(&self, id: usize, arn: &Value) -> Vec<Value> {
         let stream = self.call(id, "DescribeStream", &serde_json::json!({"StreamArn": arn}));
         let mut all = Vec::new();

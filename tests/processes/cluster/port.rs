@@ -1,10 +1,11 @@
-//! A free port for a process whose configuration names it.
+//! Finds free ports for processes that need their port in a configuration file.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A port that is free now, below the ephemeral range, so that no connection takes it before the process
-/// does. The tests of one binary never get the same port, and two binaries seldom try the same.
+/// Returns a port that is currently free. The port is below the ephemeral range, so that no
+/// outgoing connection takes it before the process binds it. Tests in the same binary never get the
+/// same port, and two binaries seldom try the same port.
 pub(crate) fn free() -> u16 {
     static TRIED: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id() % 6_000 * 997;

@@ -1,5 +1,5 @@
-//! Valid requests of extreme size, and many connections at once, against three nodes. After each batch
-//! every node is alive and the term is unchanged.
+//! Sends valid requests of extreme size to three nodes, over many connections at once. After each
+//! batch, every node must be alive and the term must be unchanged.
 
 use crate::cluster::Node;
 use crate::fuzz::mutation::Envelope;
@@ -13,8 +13,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use tokio::task::{JoinSet, LocalSet};
 
-/// The server under test is not optimised, and runs beside other tests. With `--release` on a quiet
-/// machine, `RINGLEADER_FUZZ_ELECTION_MS=300` checks the default.
+/// A long election timeout, because the server under test is not optimized and runs alongside other
+/// tests. To check the default timeout, set `RINGLEADER_FUZZ_ELECTION_MS=300` and run with
+/// `--release` on a quiet machine.
 const ELECTION_TIMEOUT_MS: u64 = 3_000;
 
 const TABLE: &str = "extreme";
@@ -24,7 +25,8 @@ struct Batch {
     name: &'static str,
     connections: usize,
     request: Vec<u8>,
-    /// What an answer holds. 500 and 503 are allowed too: a node may be overloaded, but not for all.
+    /// Text that each response must contain. A node may be overloaded, so 500 and 503 are allowed
+    /// too, but not for every request of the batch.
     expected: &'static str,
 }
 
@@ -59,7 +61,8 @@ fn long_list(length: usize) -> Value {
     json!({"L": vec![json!({"N": "1"}); length]})
 }
 
-/// An unsigned request of 10 kB that inflates to a list of 490,000 numbers.
+/// Returns a batch of unsigned 10 kB requests, each of which decompresses to a list of 490,000
+/// numbers.
 fn unsigned_bomb() -> Batch {
     let body = json!({"TableName": TABLE, "Item": item(0, long_list(490_000))});
     let mut packed = GzEncoder::new(Vec::new(), Compression::default());
@@ -110,7 +113,7 @@ fn batches() -> Vec<Batch> {
     ]
 }
 
-/// Opens the connections, spread over the nodes; then sends the request on all of them.
+/// Opens the batch's connections, spread over the nodes, and then sends the request on all of them.
 async fn send(batch: Batch, nodes: &[SocketAddr]) {
     let Batch { name, connections, request, expected } = batch;
     let (mut open, mut asking, request) = (Vec::new(), JoinSet::new(), Rc::new(request));
@@ -148,7 +151,7 @@ async fn run(service: &Service, nodes: &mut [Node]) {
     for batch in batches() {
         let name = batch.name;
         send(batch, &service.nodes).await;
-        // The next batch begins when this one is applied.
+        // Wait for a later write, so that this batch has been applied before the next batch begins.
         let delete = json!({"TableName": TABLE, "Key": key(100)});
         service.ask(&mut connection, "DeleteItem", &delete).await;
         nodes.iter_mut().for_each(Node::assert_healthy);

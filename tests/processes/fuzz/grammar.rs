@@ -1,13 +1,14 @@
-//! Requests as the service model shapes them: members, words and ranges that are allowed, with
-//! expressions whose placeholders are defined. Most of them are accepted.
+//! Generates requests that follow the service model. They use valid members, enum values and
+//! ranges, and their expressions define all their placeholders. The server accepts most of these
+//! requests.
 
 use crate::fuzz::random::Random;
 use serde_json::{Map, Value, json};
 
-/// The tables that requests are about.
+/// The tables that the generated requests use.
 pub(crate) const TABLES: [&str; 3] = ["fuzz-plain", "fuzz-sorted", "fuzz-binary"];
 
-/// How often each operation is asked for, relative to the others.
+/// The relative frequency of each operation.
 const OPERATIONS: [(&str, usize); 26] = [
     ("PutItem", 20),
     ("UpdateItem", 20),
@@ -57,7 +58,7 @@ const NUMBERS: [&str; 14] = [
 const TEXTS: [&str; 8] = ["x", "y", "a\u{0}b", "é", "\u{10FFFF}", "new", "zzzzzzzzzzzzzzzz", "1"];
 const BYTES: [&str; 4] = ["AA==", "/w==", "AAEC", "////////"];
 
-/// The body of a `CreateTable` for one of [`TABLES`].
+/// Returns the body of a `CreateTable` request for one of [`TABLES`].
 pub(crate) fn table(name: &str) -> Value {
     let key = |attribute: &str, role: &str| json!({"AttributeName": attribute, "KeyType": role});
     let kind = |name: &str, kind: &str| json!({"AttributeName": name, "AttributeType": kind});
@@ -93,7 +94,7 @@ pub(crate) fn table(name: &str) -> Value {
     }
 }
 
-/// A request: its operation and its body.
+/// Generates a request, and returns its operation and its body.
 pub(crate) fn request(random: &mut Random) -> (&'static str, Value) {
     let total = OPERATIONS.iter().map(|(_, weight)| weight).sum();
     let mut left = random.below(total);
@@ -109,17 +110,19 @@ pub(crate) fn request(random: &mut Random) -> (&'static str, Value) {
     (operation, writer.body(operation))
 }
 
-/// Writes one request.
+/// The generator of a single request.
 struct Writer<'r> {
     random: &'r mut Random,
-    /// Names that an expression of this request has used, and what they stand for.
+    /// The name placeholders that this request's expressions have used, with the names that they
+    /// stand for.
     names: Map<String, Value>,
-    /// The same for values.
+    /// The value placeholders that this request's expressions have used, with the values that they
+    /// stand for.
     values: Map<String, Value>,
 }
 
 impl Writer<'_> {
-    /// A `PartiQL` statement on one item, with its parameters.
+    /// Generates a `PartiQL` statement on one item, with its parameters.
     fn statement(&mut self) -> Value {
         let table = *self.random.one(&TABLES);
         let key = self.key(table);
@@ -197,7 +200,7 @@ impl Writer<'_> {
         ATTRIBUTES[self.random.below(ATTRIBUTES.len())]
     }
 
-    /// An attribute value, of some depth at most.
+    /// Generates an attribute value that is nested at most `depth` levels deep.
     fn value(&mut self, depth: usize) -> Value {
         let kinds = if depth == 0 { 8 } else { 10 };
         match self.random.below(kinds) {
@@ -220,7 +223,8 @@ impl Writer<'_> {
         }
     }
 
-    /// The key of an item: few enough for requests to meet.
+    /// Generates the key of an item. There are few distinct keys, so that requests often hit the
+    /// same item.
     fn key(&mut self, table: &str) -> Value {
         let number = self.random.below(8).to_string();
         match table {
@@ -244,7 +248,7 @@ impl Writer<'_> {
         item
     }
 
-    /// A name in an expression, itself or as a placeholder.
+    /// Generates an attribute name for an expression, either literally or as a placeholder.
     fn name(&mut self) -> String {
         let attribute = self.attribute();
         if attribute.len() == 1 && self.random.once_in(2) {
@@ -268,7 +272,7 @@ impl Writer<'_> {
         path
     }
 
-    /// A placeholder for this value.
+    /// Defines a new placeholder for `value`, and returns the placeholder.
     fn holding(&mut self, value: Value) -> String {
         let placeholder = format!(":v{}", self.values.len());
         self.values.insert(placeholder.clone(), value);
@@ -292,7 +296,7 @@ impl Writer<'_> {
         match self.random.below(if depth == 0 { 7 } else { 10 }) {
             0 | 1 => {
                 let sign = self.random.one(&["=", "<>", "<", "<=", ">", ">="]);
-                // Two operands that are the same are refused.
+                // Compare a path with a value, because the server refuses two identical operands.
                 format!("{} {sign} {}", self.path(), self.any_value())
             }
             2 => format!("attribute_exists({})", self.path()),
@@ -321,7 +325,7 @@ impl Writer<'_> {
 
     fn update(&mut self) -> String {
         let mut clauses = Vec::new();
-        // Paths that overlap are refused; different attributes do not.
+        // The server refuses overlapping paths, so each clause uses a different attribute.
         let first = self.random.below(4);
         let path = |writer: &mut Self, at: usize| {
             let name = ["a", "b", "c", "d"][(first + at) % 4];
@@ -383,14 +387,14 @@ impl Writer<'_> {
         }
     }
 
-    /// Adds a member in one of two requests.
+    /// Sets `member` to one of `words`, in half of the requests.
     fn maybe(&mut self, body: &mut Value, member: &str, words: &[&str]) {
         if self.random.once_in(2) {
             body[member] = (*self.random.one(words)).into();
         }
     }
 
-    /// Adds a condition in one of two requests.
+    /// Sets `member` to a condition, in half of the requests.
     fn maybe_condition(&mut self, body: &mut Value, member: &str) {
         if self.random.once_in(2) {
             body[member] = self.condition(3).into();
@@ -431,7 +435,7 @@ impl Writer<'_> {
         body
     }
 
-    /// The parameters that expressions have replaced.
+    /// Adds the legacy parameters that predate expressions.
     fn legacy(&mut self, operation: &str, body: &mut Value) {
         let comparison = self.legacy_test();
         body["Expected"] = json!({ self.attribute(): comparison });
@@ -511,7 +515,7 @@ impl Writer<'_> {
         body
     }
 
-    /// What queries and scans have in common.
+    /// Adds the parameters that queries and scans have in common.
     fn page(&mut self, body: &mut Value) {
         if self.random.once_in(2) {
             body["FilterExpression"] = self.filter().into();
@@ -528,7 +532,7 @@ impl Writer<'_> {
         self.define(body);
     }
 
-    /// A condition that names no key.
+    /// Generates a condition that refers to no key attribute.
     fn filter(&mut self) -> String {
         let name = *self.random.one(&["a", "b", "c", "d"]);
         format!("{name} <> {} OR attribute_exists({name})", self.any_value())

@@ -1,5 +1,5 @@
-//! What is done to a request: to its JSON as a tree, to its bytes, to its headers, to the whole of it
-//! on the wire.
+//! Mutates a request at one of several levels: its JSON tree, its bytes, its headers, or its whole
+//! encoding on the wire.
 
 use crate::fuzz::random::Random;
 use flate2::Compression;
@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 use serde_json::{Map, Value, json};
 use std::io::Write as _;
 
-/// Texts that somebody might not have thought of: JSON, expressions, numbers, Unicode.
+/// Edge-case strings for JSON, expressions, numbers and Unicode.
 const PIECES: [&str; 56] = [
     "",
     "null",
@@ -67,7 +67,7 @@ const PIECES: [&str; 56] = [
     "NaN",
 ];
 
-/// Names of members that the API has somewhere.
+/// Member names that occur somewhere in the API.
 const MEMBERS: [&str; 16] = [
     "TableName",
     "Key",
@@ -87,10 +87,11 @@ const MEMBERS: [&str; 16] = [
     "ExclusiveStartKey",
 ];
 
-/// Levels of nesting around the limits of items (32), of the parser (128), and far beyond.
+/// Nesting depths near the limit for items (32), near the parser's limit (128), and far beyond
+/// both.
 const DEPTHS: [usize; 7] = [30, 31, 32, 33, 127, 200, 4_000];
 
-/// Replaces, adds, renames or removes something of the tree.
+/// Replaces, adds, renames or removes a random part of the JSON tree.
 pub(crate) fn restructure(random: &mut Random, body: &mut Value) {
     let mut nodes = Vec::new();
     list_nodes(body, String::new(), &mut nodes);
@@ -114,7 +115,7 @@ pub(crate) fn restructure(random: &mut Random, body: &mut Value) {
     }
 }
 
-/// The pointers of all values in a tree.
+/// Collects the JSON pointers of all values in a tree.
 fn list_nodes(node: &Value, at: String, out: &mut Vec<String>) {
     let escaped = |name: &str| name.replace('~', "~0").replace('/', "~1");
     if let Value::Object(members) = node {
@@ -144,7 +145,7 @@ fn change_members(random: &mut Random, members: &mut Map<String, Value>, strange
     }
 }
 
-/// A value that is rarely what is wanted.
+/// Generates a value that is unlikely to be valid wherever it is put.
 fn strange(random: &mut Random) -> Value {
     match random.below(12) {
         0 => Value::Null,
@@ -164,7 +165,7 @@ fn strange(random: &mut Random) -> Value {
     }
 }
 
-/// A number around the limits of 38 digits and of the exponents.
+/// Generates a number near the limit of 38 digits and the limits of the exponent.
 fn number(random: &mut Random) -> String {
     let sign = *random.one(&["", "-", "+", "--"]);
     let digit = char::from(b'0' + u8::try_from(random.below(10)).expect("it is one digit"));
@@ -175,9 +176,9 @@ fn number(random: &mut Random) -> String {
     format!("{sign}{digits}{point}{exponent}")
 }
 
-/// A value inside many others. The innermost one is built first: nothing here recurses.
+/// Generates a deeply nested value. It is built from the inside out, to avoid recursion.
 fn nested(random: &mut Random) -> Value {
-    // Beyond that, our own printing of the tree would recurse too deep.
+    // Serializing a deeper tree would recurse too deeply in the fuzzer itself.
     let depth = (*random.one(&DEPTHS)).min(200);
     let as_map = random.once_in(2);
     (0..depth).fold(json!({"S": "x"}), |inner, _| {
@@ -185,7 +186,8 @@ fn nested(random: &mut Random) -> Value {
     })
 }
 
-/// Puts a piece somewhere into a text, maybe many times, maybe instead of something.
+/// Inserts one of `PIECES` at a random place in `text`. The piece may be repeated, and may replace
+/// a few characters.
 fn splice(random: &mut Random, text: &mut String) {
     let start = text.floor_char_boundary(random.below(text.len() + 1));
     let end = text.floor_char_boundary((start + random.below(6)).min(text.len())).max(start);
@@ -194,7 +196,7 @@ fn splice(random: &mut Random, text: &mut String) {
     text.replace_range(start..end, &piece.repeat(times));
 }
 
-/// Changes bytes of a body without a look at what they are.
+/// Changes random bytes of a body, regardless of its structure.
 pub(crate) fn damage(random: &mut Random, body: &mut Vec<u8>) {
     for _ in 0..=random.below(3) {
         let at = random.below(body.len() + 1);
@@ -221,10 +223,10 @@ pub(crate) fn damage(random: &mut Random, body: &mut Vec<u8>) {
     }
 }
 
-/// How a body is sent.
+/// A request body, with the target and headers that are sent with it.
 pub(crate) struct Envelope {
     pub(crate) target: Vec<u8>,
-    /// Further lines, each with its end.
+    /// Extra header lines, each with its line ending.
     pub(crate) headers: Vec<u8>,
     pub(crate) body: Vec<u8>,
 }
@@ -235,11 +237,12 @@ impl Envelope {
         Self { target, headers: Vec::new(), body }
     }
 
-    /// Compresses the body, or says so and does not, or damages what it compressed.
+    /// Adds a `content-encoding` header and usually compresses the body. Sometimes leaves the body
+    /// uncompressed, or corrupts it.
     pub(crate) fn compress(&mut self, random: &mut Random) {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         if random.once_in(1_000) {
-            // 20 MB of nothing, in 20 KB: longer than a body may be.
+            // 20 MB of spaces, which compress to 20 KB and exceed the limit on a body's length.
             let nothing = vec![b' '; 1 << 20];
             for _ in 0..20 {
                 encoder.write_all(&nothing).expect("a vector takes everything");
@@ -257,7 +260,7 @@ impl Envelope {
         self.headers.extend_from_slice(format!("content-encoding: {coding}\r\n").as_bytes());
     }
 
-    /// Headers that HTTP allows, whatever they say.
+    /// Adds or changes headers. The result is valid HTTP, but may be nonsense to the API.
     pub(crate) fn adorn(&mut self, random: &mut Random) {
         match random.below(6) {
             0 => self.headers.extend_from_slice(b"accept-encoding: gzip\r\n"),
@@ -290,7 +293,7 @@ impl Envelope {
         out.extend_from_slice(&self.body);
     }
 
-    /// The same with the body in chunks.
+    /// Writes the request like `write`, but with chunked transfer encoding.
     pub(crate) fn write_chunked(&self, random: &mut Random, out: &mut Vec<u8>) {
         out.extend_from_slice(b"POST / HTTP/1.1\r\nhost: fuzz\r\nx-amz-target: ");
         out.extend_from_slice(&self.target);
@@ -309,7 +312,7 @@ impl Envelope {
     }
 }
 
-/// A byte that the value of a header may hold.
+/// Returns a random byte that is allowed in a header value.
 fn header_byte(random: &mut Random) -> u8 {
     let byte = random.next().to_be_bytes()[0];
     if byte < 0x20 || byte == 0x7F { b'?' } else { byte }

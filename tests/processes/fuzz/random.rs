@@ -1,9 +1,9 @@
-//! Numbers that look random and are the same for the same seed.
+//! Generates pseudorandom numbers. The same seed gives the same sequence.
 //!
 //! Source: Steele, Lea, Flood, "Fast splittable pseudorandom number generators" (OOPSLA 2014),
 //! `SplitMix64`. Differences: none.
 
-/// A generator.
+/// A pseudorandom number generator.
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -18,18 +18,18 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `bound`; 0 for a bound of 0.
+    /// Returns a number below `bound`, or 0 if `bound` is 0.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         let bound = bound.max(1) as u64;
         usize::try_from(self.next() % bound).expect("it is below a usize")
     }
 
-    /// True once in `times`.
+    /// Returns true with a probability of 1 in `times`.
     pub(crate) fn once_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
 
-    /// One of these, which are not none.
+    /// Returns a random element of `of`, which must not be empty.
     pub(crate) fn one<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len())]
     }

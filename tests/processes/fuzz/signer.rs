@@ -1,5 +1,5 @@
-//! Signs requests as an SDK does: Signature Version 4 over host, date and target (see the server's
-//! `auth::signature`, of which nothing is used here).
+//! Signs requests as an SDK does, with Signature Version 4 over the host, date and target. This
+//! code is independent of the server's implementation in `auth::signature`.
 
 use crate::fuzz::mutation::Envelope;
 use ring::digest::{SHA256, digest};
@@ -14,7 +14,7 @@ pub(crate) const CREDENTIALS: &str =
 const SCOPE: &str = "local/dynamodb/aws4_request";
 const SIGNED: &str = "host;x-amz-date;x-amz-target";
 
-/// Signs what the envelope holds now; what is changed later makes the signature a wrong one.
+/// Signs the current content of the envelope. Any later change invalidates the signature.
 pub(crate) fn sign(envelope: &mut Envelope) {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
     let sent_at = basic_format(since.as_secs());
@@ -47,8 +47,8 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// A time like `20150830T123600Z`. The days are those of a calendar whose years begin in March
-/// (Hinnant, "chrono-compatible low-level date algorithms").
+/// Formats a Unix time like `20150830T123600Z`. The calculation uses a calendar whose years begin
+/// in March (Hinnant, "chrono-compatible low-level date algorithms").
 fn basic_format(unix: u64) -> String {
     let (days, seconds) = (unix / 86_400 + 719_468, unix % 86_400);
     let (era, day) = (days / 146_097, days % 146_097);

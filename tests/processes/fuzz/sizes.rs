@@ -1,8 +1,10 @@
-//! Keys, bounds and values with sizes around every limit of the API and of the default engine.
+//! Tests keys, bounds and values whose sizes are near each limit of the API and of the default
+//! engine.
 //!
-//! The node flushes after every few requests, and restarts after each round, so requests meet the disk and a
-//! cold cache. The items are older than some of their indexes, whose limits they therefore exceed.
-//! `RINGLEADER_FUZZ_ROUNDS` and `RINGLEADER_FUZZ_SEED` choose a longer or another run.
+//! The node flushes after every few requests and restarts after each round, so requests hit the
+//! disk and a cold cache. The items are older than some of their indexes, so they can exceed the
+//! limits of those indexes. Set `RINGLEADER_FUZZ_ROUNDS` for a longer run, and
+//! `RINGLEADER_FUZZ_SEED` for a different run.
 
 use crate::cluster::Node;
 use crate::fuzz::random::Random;
@@ -13,17 +15,18 @@ use std::time::{Duration, Instant};
 
 const TABLE: &str = "sizes";
 
-/// The limits of a sort key, a partition key, the store's usual keys, the engine's keys and an item. Keys are
-/// stored with a prefix, and with their zeros doubled.
+/// The size limits of a sort key, a partition key, the store's usual keys, the engine's keys and an
+/// item. A stored key has a prefix, and each of its zero bytes takes two bytes.
 const LIMITS: [usize; 6] = [1_024, 2_048, 16_384, 32_730, 65_460, 409_000];
 
-/// Each round adds an index on one of these attributes, which the items of earlier rounds have already.
+/// Each round adds an index on one of these attributes. The items from earlier rounds already have
+/// the attribute.
 const ATTRIBUTES: [&str; 3] = ["a", "b", "c"];
 
 const ITEMS: usize = 12;
 const REQUESTS_PER_ROUND: usize = 120;
 
-/// A short text, or one whose length is close to a limit.
+/// Generates a string that is either short or close to one of `limits` in length.
 fn text(random: &mut Random, limits: &[usize]) -> String {
     let spread = *random.one(&[1, 80]);
     let length = random.one(limits) - spread + random.below(2 * spread + 1);
@@ -35,7 +38,8 @@ fn value(random: &mut Random) -> Value {
     json!({"S": text(random, &LIMITS)})
 }
 
-/// Mostly the key of one of a few items, some of which have the longest key that is allowed.
+/// Generates a key. Usually it belongs to one of a few items, some of which have keys of the
+/// maximum length.
 fn key(random: &mut Random) -> Value {
     let number = random.below(ITEMS);
     let padded = |length: usize| format!("{number:02}{}", "\0".repeat(length * (number % 2)));
@@ -67,7 +71,7 @@ fn update(random: &mut Random) -> Value {
     update
 }
 
-/// A query or a scan of the table or of an index, whose bounds and start key have any size.
+/// Generates a query or scan of the table or of an index, with bounds and a start key of any size.
 fn page(random: &mut Random, indexes: &[&str]) -> (&'static str, Value) {
     let (mut page, mut start) = (json!({"TableName": TABLE, "Limit": 3}), key(random));
     let index = indexes.get(random.below(indexes.len() + 1));
@@ -135,7 +139,7 @@ impl Client {
         answer
     }
 
-    /// Sends a request of Dynamo mode, again while the node is not ready for it.
+    /// Sends a Dynamo mode request, retrying while the node is not ready, and returns the status.
     async fn kv(&mut self, method: &str, path: &str, body: &str) -> u16 {
         let (length, start) = (body.len(), Instant::now());
         let head =
@@ -187,7 +191,7 @@ impl Client {
         self.must("UpdateTable", &update).await;
     }
 
-    /// The number of items that a scan finds, or `None` while it is refused.
+    /// Returns the number of items that a scan finds, or `None` if the scan is refused.
     async fn count(&mut self, mut scan: Value) -> Option<u64> {
         let mut count = 0;
         (scan["TableName"], scan["Select"]) = (TABLE.into(), "COUNT".into());
@@ -236,7 +240,7 @@ impl Client {
                 self.kv(method, &format!("{TABLE}/{name}"), &body).await;
             }
         }
-        // Otherwise it would only show that everything is refused.
+        // A run in which nearly everything is refused would prove little.
         assert!(accepted * 4 > REQUESTS_PER_ROUND, "only {accepted} requests were accepted");
         for name in indexes {
             self.check_index(name).await;

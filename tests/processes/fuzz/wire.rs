@@ -1,4 +1,5 @@
-//! Connections to the server, and what must be true of every answer whatever was asked.
+//! The fuzzer's connections to the server, and the checks that every response must pass, whatever
+//! the request was.
 
 use flate2::Crc;
 use std::net::SocketAddr;
@@ -7,11 +8,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Later than this an answer has not come: the server hangs. Far longer than anything takes on a
-/// machine that has other things to do.
+/// The time after which a missing response means that the server hangs. It is far longer than any
+/// request takes, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(2);
 
-/// What was answered.
+/// An HTTP response.
 pub(crate) struct Answer {
     pub(crate) status: u16,
     head: String,
@@ -26,7 +27,7 @@ impl Answer {
         Some(line.split_once(':')?.1.trim())
     }
 
-    /// What is wrong with an answer to a request of the API, if anything is.
+    /// Checks a response to an API request, and describes what is wrong with it, if anything.
     pub(crate) fn fault(&self) -> Option<String> {
         if !(200..500).contains(&self.status) {
             return Some(format!("status {}", self.status));
@@ -47,10 +48,10 @@ impl Answer {
     }
 }
 
-/// A connection that is kept.
+/// A persistent connection.
 pub(crate) struct Connection {
     stream: TcpStream,
-    /// What has come and was not looked at.
+    /// Bytes that have been received but not yet parsed.
     come: Vec<u8>,
 }
 
@@ -62,10 +63,11 @@ impl Connection {
         Self { stream, come: Vec::new() }
     }
 
-    /// Sends requests one behind the other, and reads so many answers meanwhile.
+    /// Sends pipelined requests, and concurrently reads `count` responses.
     ///
     /// # Errors
-    /// With the answers that did come, if the connection ends or nothing comes any more.
+    /// Fails if the connection closes or the responses stop arriving. The error includes the
+    /// responses that did arrive.
     pub(crate) async fn exchange(
         &mut self,
         requests: &[u8],
@@ -97,8 +99,8 @@ impl Connection {
     }
 }
 
-/// Sends bytes on a connection of their own, says that no more will come, and returns what comes
-/// back. A connection that is reset has answered what it has.
+/// Sends bytes on a new connection, shuts down the sending side, and returns all bytes received. A
+/// reset of the connection counts as the end of the response.
 pub(crate) async fn send_alone(address: SocketAddr, bytes: &[u8]) -> Result<Vec<u8>, String> {
     let mut connection = Connection::open(address).await;
     let (mut from, mut to) = connection.stream.split();
@@ -114,7 +116,7 @@ pub(crate) async fn send_alone(address: SocketAddr, bytes: &[u8]) -> Result<Vec<
     Ok(come)
 }
 
-/// Takes the first answer, if all of it is there.
+/// Removes the first response from the buffer and returns it, if it has arrived completely.
 fn take_answer(come: &mut Vec<u8>) -> Option<Answer> {
     let end = come.windows(4).position(|four| four == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&come[..end]).into_owned();
@@ -133,7 +135,7 @@ fn status_of(head: &str) -> Option<u16> {
     head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()
 }
 
-/// The statuses in what came back on a connection of its own.
+/// Returns the status codes of all responses in the bytes that `send_alone` received.
 pub(crate) fn statuses(come: &[u8]) -> Vec<u16> {
     let text = String::from_utf8_lossy(come);
     text.split("HTTP/1.1 ").skip(1).filter_map(|rest| rest.get(..3)?.parse().ok()).collect()

@@ -1,4 +1,4 @@
-//! The data directories of feature level 4. `make_backup_fixture.py` describes them.
+//! Tests the data directories of feature level 4. `make_backup_fixture.py` describes them.
 
 use super::{Read, compare, start_at, unpack};
 use crate::cluster::{Cluster, eventually};
@@ -9,7 +9,7 @@ use serde_json::json;
 struct Recorded {
     settings: String,
     unix_s: i64,
-    /// The last is a scan of the archived table.
+    /// The recorded reads. The last read is a scan of the archived table.
     reads: Vec<Read>,
 }
 
@@ -20,7 +20,8 @@ fn journals_jobs_and_a_waiting_deletion_open_and_go_on() {
     let _nodes = start_at(&cluster, unix_s, &["--archive=data-0/archive"]);
     compare(&cluster, &reads);
 
-    // The cluster was down at that time, so only the stored journals lead there.
+    // The cluster was down at this time, so the restore can reach it only through the stored
+    // journals.
     let restore = json!({"SourceTableName": "live", "TargetTableName": "copy", "RestoreDateTime": unix_s - 60});
     let mut scan = reads.pop().unwrap();
     scan.request["TableName"] = "copy".into();

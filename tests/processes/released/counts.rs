@@ -1,4 +1,4 @@
-//! The data directory with sampled counts. `make_counts_fixture.py` describes it.
+//! Tests a data directory with sampled item counts. `make_counts_fixture.py` describes it.
 
 use super::{set_clocks, unpack};
 use crate::cluster::{Cluster, eventually};

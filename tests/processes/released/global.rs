@@ -1,4 +1,4 @@
-//! The data directories of feature level 5. `make_global_fixture.py` describes them.
+//! Tests the data directories of feature level 5. `make_global_fixture.py` describes them.
 
 use super::{covers, set_clocks, unpack};
 use crate::cluster::{Cluster, eventually};

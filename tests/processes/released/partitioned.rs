@@ -1,11 +1,12 @@
-//! The data directories that commit cec5f89 wrote. `make_partitioned_fixtures.py` describes them.
+//! Tests the data directories that commit cec5f89 wrote. `make_partitioned_fixtures.py` describes
+//! them.
 
 use super::{NODES, Read, compare, start_at, unpack};
 use crate::cluster::{Cluster, eventually};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// What the release answered once it had recovered a copy of the same directories.
+/// The responses that the old release gave after it had recovered a copy of the same directories.
 #[derive(Deserialize)]
 struct Recorded {
     settings: String,
@@ -13,13 +14,14 @@ struct Recorded {
     reads: Vec<Read>,
     stream: Value,
     records: Vec<Value>,
-    /// An iterator that the release gave out, and the records of its first page.
+    /// A shard iterator that the old release issued, and the number of records on its first page.
     iterator: (Value, usize),
     /// Paths under `/kv`, each with its values.
     keys: Vec<(String, Value)>,
 }
 
-/// The records without the times that recovery gives them, in an order that does not depend on it.
+/// Returns the changes in stream records, sorted and without timestamps. Both the timestamps and
+/// the order depend on recovery.
 fn changes(records: &[Value]) -> Vec<String> {
     let change = |it: &Value| json!([it["Keys"], it["OldImage"], it["NewImage"]]).to_string();
     let mut all: Vec<_> = records.iter().map(change).collect();
@@ -38,7 +40,7 @@ fn opens_with_everything(engine: &str) {
     let page = cluster.call(1, "GetRecords", &json!({"ShardIterator": recorded.iterator.0}));
     assert_eq!(page["Records"].as_array().unwrap().len(), recorded.iterator.1);
 
-    // No lock is left, also not of a transaction that was undecided.
+    // Check that no lock remains, not even the lock of a transaction that was undecided.
     for Read { request, answer, .. } in
         recorded.reads.iter().filter(|it| it.request["ConsistentRead"] == true)
     {

@@ -1,5 +1,6 @@
-//! The data directories of the releases 9a444629 and 28a16aad, and of feature levels 6 and 7: two regions, of which one has users
-//! and an archive, and has been recovered. `make_release_fixture.py` describes them.
+//! Tests the data directories of the releases 9a444629 and 28a16aad, and of feature levels 6 and 7.
+//! Each fixture has two regions. One region has users and an archive, and has been recovered.
+//! `make_release_fixture.py` describes them.
 
 use super::{Read, covers, set_clocks, unpack};
 use crate::cluster::{Cluster, Node, eventually};
@@ -14,7 +15,7 @@ struct Recorded {
     settings: String,
     unix_s: i64,
     reads: Vec<Read>,
-    /// What `ringleader access list` printed in the east.
+    /// The output of `ringleader access list` in the east.
     #[serde(default)]
     users: Value,
     /// The key of the user `ann` in the east.
@@ -49,7 +50,8 @@ impl Region {
         });
     }
 
-    /// Waits until the table has an item for each letter of `texts`, whose key is the letter's position.
+    /// Waits until the table has one item for each letter of `texts`. The item's key is the
+    /// letter's position, and `-` stands for no item.
     fn holds(&self, table: &str, texts: &str) {
         let item = |(key, text): (usize, char)| json!({"pk": {"N": key.to_string()}, "text": {"S": text.to_string().repeat(400)}});
         let items: Value = texts.char_indices().filter(|it| it.1 != '-').map(item).collect();
@@ -73,7 +75,8 @@ fn they_do_so_at_feature_level_7() {
     opens_and_goes_on("v7");
 }
 
-/// The pair `v7` was written before the last additions to that level.
+/// The `v7` fixtures were written before the last additions to feature level 7, so `v7-final`
+/// covers those additions.
 #[test]
 fn they_do_so_with_all_of_feature_level_7() {
     opens_and_goes_on("v7-final");
@@ -104,7 +107,8 @@ fn opens_and_goes_on(release: &str) {
     let users = eventually(list);
     assert!(users["users"]["ann"].is_object() && covers(&users, &east.recorded.users), "{users}");
 
-    // The backup precedes the recovery. The point in time follows it, and the cluster was down then.
+    // The backup was made before the recovery. The point in time lies after the recovery, while the
+    // cluster was down.
     let arn = &east.recorded.reads[0].request["BackupArn"];
     let time = east.recorded.unix_s - 60;
     for (operation, request, texts) in [

@@ -1,7 +1,9 @@
-//! The hot-partition story: one load through all five generations of admission control.
+//! Demonstrates admission control by running the same hot-partition load under each of its five
+//! generations.
 //!
-//! Three routers lease tokens from three admission servers over a network with delays. Leases, budgets,
-//! node budgets and failover are the core's machines; storage is not simulated. Every write costs one unit.
+//! Three routers lease tokens from three admission servers over a network with delays. Leases,
+//! budgets, node budgets and failover use the real state machines of the core crate. Storage is not
+//! simulated. Every write costs one unit.
 //!
 //! ```
 //! use ringleader_core::admission::Mode;

@@ -1,18 +1,21 @@
-//! The story as text and as one self-contained HTML page.
+//! Renders the results of the hot-partition demonstration as text, and as one self-contained HTML
+//! page.
 
 use super::scenario::{Crash, Scenario};
 use super::world::{Outcome, Second, run};
 use ringleader_core::admission::Mode;
 use std::fmt::{self, Write};
 
-/// The seconds over which the rates of the two hot phases are averaged: the last 30 of each.
+/// The seconds over which the rates of the two hot phases are averaged. These are the last 30
+/// seconds of each phase.
 const STEADY: [std::ops::Range<usize>; 2] = [30..60, 90..120];
 
 const WIDTH: u64 = 840;
 const HEIGHT: u64 = 160;
 const LOAD_MAX: u64 = 2_000;
 
-/// What each of [`Mode::ALL`] adds.
+/// A title for each mode in [`Mode::ALL`], and a description of what the mode adds to the previous
+/// generation.
 const GENERATIONS: [(&str, &str); 5] = [
     (
         "Uniform allocation",
@@ -51,7 +54,8 @@ line.event{stroke:currentColor;stroke-dasharray:2 3}\
 .offered{fill:none;stroke:var(--offered);stroke-width:2;color:var(--offered)}\
 rect{fill:transparent}rect:hover{fill:var(--line)}";
 
-/// The runs of the story. Its [`Display`](fmt::Display) is a summary for a terminal.
+/// The results of all runs of the demonstration. Its [`Display`](fmt::Display) output is a summary
+/// for a terminal.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Story {
@@ -64,21 +68,21 @@ pub struct Story {
 }
 
 impl Story {
-    /// Runs the story.
+    /// Runs all scenarios of the demonstration.
     #[must_use]
     pub fn run(seed: u64) -> Self {
         let generations = Mode::ALL.map(|mode| (mode, run(&Scenario::hot_partition(), mode, seed)));
         Self { seed, generations, crashes: run(&Scenario::crashes(seed), Mode::Global, seed) }
     }
 
-    /// Whether all runs stayed within the bound that the models check.
+    /// Returns whether all runs stayed within the bound that the models check.
     #[must_use]
     pub fn is_within_bound(&self) -> bool {
         self.crashes.is_within_bound()
             && self.generations.iter().all(|(_, it)| it.is_within_bound())
     }
 
-    /// The page.
+    /// Renders the results as a self-contained HTML page.
     #[must_use]
     pub fn html(&self) -> String {
         let mut page = String::new();
@@ -145,7 +149,8 @@ fn throttled(outcome: &Outcome) -> u64 {
     sum(|it| it.offered) - sum(|it| it.admitted)
 }
 
-/// Draws a run. `events` are labelled vertical lines, by their millisecond.
+/// Draws the chart of a run. Each of `events` is a time in milliseconds and a label, and is drawn
+/// as a vertical line.
 fn chart(
     out: &mut String,
     scenario: &Scenario,

@@ -2,9 +2,9 @@
 
 use crate::random::Random;
 
-/// The partitions that the table begins with.
+/// The table's initial number of partitions.
 pub(super) const PARTITIONS: u32 = 10;
-/// Routers, admission servers and storage nodes: this many of each.
+/// The number of routers, which is also the number of admission servers and of storage nodes.
 pub(super) const NODES: usize = 3;
 
 /// A stretch of time with a constant load.
@@ -23,9 +23,10 @@ pub(super) struct Phase {
 /// A process that is killed.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Crash {
-    /// It restarts at once, without its leases.
+    /// The router with this index is killed. It restarts at once, without its leases.
     Router(usize),
-    /// The admission server that holds the table's budget. It stays down for so many milliseconds.
+    /// The admission server that holds the table's budget is killed. It stays down for the given
+    /// number of milliseconds.
     Server(u64),
 }
 
@@ -34,12 +35,13 @@ pub(super) enum Crash {
 pub struct Scenario {
     pub(super) phases: Vec<Phase>,
     pub(super) burst_seconds: u64,
-    /// By the millisecond at which they happen, in order.
+    /// The crashes in chronological order, each with its time in milliseconds.
     pub(super) crashes: Vec<(u64, Crash)>,
 }
 
 impl Scenario {
-    /// Ten partitions of 100 WCU. One gets 500 writes a second, and later more than a partition can serve.
+    /// Returns a scenario with ten partitions of 100 WCU. One partition gets 500 writes a second,
+    /// and later more than any partition can serve.
     #[must_use]
     pub fn hot_partition() -> Self {
         let phase = |title, seconds, units, hot| Phase { title, seconds, units, hot, cold: 10 };
@@ -51,8 +53,8 @@ impl Scenario {
         Self { phases, burst_seconds: 300, crashes: Vec::new() }
     }
 
-    /// Floods with pauses between them, while routers and admission servers crash. The burst pool is
-    /// small, so that the floods reach the bound.
+    /// Returns a scenario in which floods of writes alternate with pauses, while routers and
+    /// admission servers crash. The burst pool is small, so that the floods reach the bound.
     #[must_use]
     pub fn crashes(seed: u64) -> Self {
         let mut random = Random::fork(seed, 1);

@@ -1,4 +1,5 @@
-//! Routers, admission servers and storage nodes, stepped through a scenario by the millisecond.
+//! Steps routers, admission servers and storage nodes through a scenario, one millisecond at a
+//! time.
 
 use super::scenario::{Crash, NODES, PARTITIONS, Phase, Scenario};
 use crate::random::Random;
@@ -21,7 +22,7 @@ const TIMEOUT: u64 = 3 * SECOND / 2;
 /// The servers run for this long before the table is created.
 const START_MS: u64 = 1_000;
 
-/// What happened in one second.
+/// The load during one second of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Second {
@@ -37,22 +38,23 @@ pub struct Second {
 pub struct Outcome {
     /// Offered and admitted load over time.
     pub seconds: Vec<Second>,
-    /// The milliseconds at which partitions were split for heat.
+    /// The times, in milliseconds, at which hot partitions were split.
     pub splits: Vec<u64>,
-    /// The most writes by which any window exceeded the table's rate.
+    /// The largest number of writes by which any time window exceeded the table's rate.
     pub excess: u64,
-    /// The most that the checked bound allows: the bucket and all leases.
+    /// The largest excess that the model-checked bound allows, which is the size of the bucket plus
+    /// all leases.
     pub bound: u64,
 }
 
 impl Outcome {
-    /// Whether every window stayed within the bound that the models check.
+    /// Returns whether every time window stayed within the bound that the models check.
     #[must_use]
     pub fn is_within_bound(&self) -> bool {
         self.excess <= self.bound
     }
 
-    /// Admitted writes per second, on average over these seconds.
+    /// Returns the average number of admitted writes per second over the given seconds.
     #[must_use]
     pub fn admitted_rate(&self, seconds: std::ops::Range<usize>) -> u64 {
         let seconds = self.seconds.get(seconds).unwrap_or_default();
@@ -60,7 +62,7 @@ impl Outcome {
     }
 }
 
-/// A router's lease for one partition.
+/// Identifies a lease by the router that holds it and the partition that it is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Holder {
     router: usize,
@@ -69,7 +71,7 @@ struct Holder {
 
 enum Message {
     Ask(Holder, Ask),
-    /// `None` if no server answered.
+    /// The response to a request for tokens. The grant is `None` if no server answered.
     Answer(Holder, Option<Grant>),
 }
 
@@ -78,13 +80,15 @@ struct World {
     random: Random,
     plan: Plan,
     ids: Vec<NodeId>,
-    /// A crashed server is the millisecond of its restart.
+    /// The admission servers. A crashed server is an `Err` that holds the millisecond of its
+    /// restart.
     servers: Vec<Result<Server<()>, u64>>,
     nodes: Vec<NodeBudget>,
     /// Each lease, and how many requests wait for it.
     leases: BTreeMap<Holder, (Lease, u64)>,
     messages: BTreeMap<u64, Vec<Message>>,
-    /// The most tokens by which a window that ends now exceeds the rate.
+    /// The largest number of tokens by which any time window that ends now exceeds the table's
+    /// rate.
     excess: u64,
     outcome: Outcome,
 }
@@ -214,7 +218,8 @@ impl World {
         }
     }
 
-    /// Asks a random server first and then the others, so that two which both served would both grant.
+    /// Asks a random server for a grant, and then the others. The first server is random so that,
+    /// if two servers wrongly served the same table, both would get to grant tokens.
     fn grant(&mut self, holder: Holder, ask: &Ask) -> Option<Grant> {
         let (now, first) = (self.now(), self.random.index(NODES));
         let account = Account::new((), position_of(0), now.0 - START_MS * 1_000, &self.plan);
@@ -225,7 +230,7 @@ impl World {
         let at = self.plan.ranges.iter().position(|range| *range == holder.partition);
         self.nodes[at.unwrap_or(0) % NODES].admit(now, ask.debt, &mut grant);
         if let Some(at) = at.filter(|_| grant.is_hot) {
-            // The load is even within the hot keys, so its median is the middle of the range.
+            // The load is uniform across the hot keys, so its median is the middle of the range.
             self.plan.ranges.splice(at..=at, divide(holder.partition, 2));
             self.outcome.splits.push(self.millisecond - START_MS);
         }

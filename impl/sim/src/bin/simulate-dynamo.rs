@@ -1,4 +1,4 @@
-//! The earlier name of `simulate dynamo`.
+//! An alias for `simulate dynamo`, under its earlier name.
 
 #[path = "simulate/dynamo.rs"]
 mod dynamo;

@@ -1,4 +1,5 @@
-//! Drivers of Dynamo mode with their stores, journals and network, advanced in steps of 10 ms.
+//! A simulated cluster of Dynamo mode drivers, with their stores, journals and network. Time
+//! advances in steps of 10 ms.
 
 use crate::random::Random;
 use ringleader_core::dynamo::{
@@ -11,20 +12,20 @@ use ringleader_storage::store::{Store, StoreOptions};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Times are microseconds.
+/// One second. All times are in microseconds.
 pub(super) const SECOND: u64 = 1_000_000;
 const STEP: u64 = 10_000;
 pub(super) const TOMBSTONE_GRACE: u64 = 8 * SECOND;
 
 pub(super) struct Node {
     disk: Arc<dyn Disk>,
-    /// Each record with its index. The first `synced` survive a crash.
+    /// The journal's records, each with its index. The first `synced` records survive a crash.
     journal: VecDeque<(u64, Vec<u8>)>,
     synced: usize,
     pub(super) running: Option<(Store, Driver)>,
-    /// Nodes on different sides of a network partition cannot reach each other.
+    /// The node's side of a network partition. Nodes on different sides cannot reach each other.
     pub(super) side: bool,
-    /// How far its clock is ahead.
+    /// How far the node's clock is ahead of true time.
     skew: u64,
 }
 
@@ -35,7 +36,7 @@ pub(super) struct Cluster {
     /// Packets by arrival time, with sender and receiver.
     network: BTreeMap<(u64, u64), (usize, usize, Vec<u8>)>,
     sent: u64,
-    /// Packets are lost, duplicated and delayed, and disks are slow.
+    /// Whether faults are on. If so, packets are lost, duplicated and delayed, and disks are slow.
     pub(super) is_faulty: bool,
     pub(super) answers: Vec<(u64, Result<Answer, Failure>)>,
     memory_bytes: usize,
@@ -91,7 +92,8 @@ impl Cluster {
         }
     }
 
-    /// Loses the store's unflushed changes and some of the unsynced records.
+    /// Crashes a node. The node loses its store's unflushed changes and some of its unsynced
+    /// journal records.
     pub(super) fn crash(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         node.running = None;
@@ -99,7 +101,8 @@ impl Cluster {
         node.journal.truncate(node.synced);
     }
 
-    /// Calls a node's driver, if it is running, and carries out what the driver wants.
+    /// Calls `work` on a node's driver, if the node is running. Then collects the driver's journal
+    /// record and answers, and sends its packets.
     pub(super) fn with(&mut self, at: usize, work: impl FnOnce(&mut Driver, u64)) {
         let node = &mut self.nodes[at];
         let Some((_, driver)) = &mut node.running else { return };
@@ -171,7 +174,7 @@ impl Cluster {
         self.nodes[at].running.as_ref().map(|running| &running.1)
     }
 
-    /// A running node's replica of a key.
+    /// Returns a running node's replica of a key.
     pub(super) fn replica(&self, at: usize, key: &Key) -> Object {
         let (store, driver) = self.nodes[at].running.as_ref().expect("the node is running");
         let record = store.blocking(|| driver.storage().get(&(Area::Replicas, key.clone())));

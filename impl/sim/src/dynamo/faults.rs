@@ -1,5 +1,6 @@
-//! One seeded run: clients use a table of each kind while nodes crash, the network is partitioned,
-//! one node joins and one leaves. Then the faults end and the outcome is checked.
+//! Runs one seed of Dynamo mode under faults. Clients use a table of each kind while nodes crash,
+//! the network is partitioned, one node joins and another leaves. Then the faults end, and the
+//! outcome is checked.
 
 use super::cluster::{Cluster, SECOND, TOMBSTONE_GRACE, index, member};
 use lincheck::{Budget, Cell, CellAction, Operation, Token, Verdict};
@@ -33,20 +34,20 @@ pub struct Summary {
 struct Client {
     key: Key,
     table: Table,
-    /// Its last context and when it got it.
+    /// The client's latest causal context, and the time when the client received it.
     context: Option<(Context, u64)>,
-    /// The values that its context stands for.
+    /// The values that the client's context covers.
     seen: BTreeSet<u64>,
-    /// Its open request: number, action and start.
+    /// The client's pending request: its number, action and start time.
     open: Option<(u64, Action, u64)>,
 }
 
 struct Run {
     cluster: Cluster,
-    /// What the control plane holds.
+    /// The current layout in the control plane.
     layout: Arc<Layout>,
     clients: Vec<Client>,
-    /// The number of the last request. A put writes its number.
+    /// The number of the latest request. A put writes its request number as its value.
     number: u64,
     /// For each write to the table with siblings, the values that it replaces.
     replaces: BTreeMap<u64, BTreeSet<u64>>,
@@ -67,7 +68,7 @@ fn token(number: u64) -> Token {
 /// Runs one seed.
 ///
 /// # Errors
-/// The guarantee that was violated.
+/// Returns a description of the guarantee that was violated.
 pub fn run(seed: u64) -> Result<Summary, String> {
     let mut ring = Ring::default();
     (0..NODES - 1).for_each(|node| ring.allocate(member(node)));
@@ -156,7 +157,8 @@ impl Run {
         Ok(())
     }
 
-    /// The control plane: the last node joins after 5 s, and the first is drained after 12 s.
+    /// Acts as the control plane. The last node joins after 5 s, and the first node is drained
+    /// after 12 s.
     fn steer(&mut self) {
         let now = self.cluster.now;
         let nodes = usize::from(now > 12 * SECOND)..NODES - usize::from(now < 5 * SECOND);
@@ -260,7 +262,8 @@ impl Run {
         Err(format!("KV-3: three minutes after the faults, it is not true that {what}"))
     }
 
-    /// Whether exactly the owners hold a key, and all hold the same.
+    /// Returns whether all owners of the client's key hold the same object, and no other node holds
+    /// the key.
     fn has_converged(&self, client: &Client) -> bool {
         let owners: Vec<usize> =
             self.layout.owners(client.key.slot, client.table.n).into_iter().map(index).collect();

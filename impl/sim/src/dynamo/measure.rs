@@ -1,4 +1,4 @@
-//! What anti-entropy costs, and how fast gossip spreads.
+//! Measures the cost of anti-entropy, and how fast gossip spreads.
 
 use super::cluster::{Cluster, SECOND, member};
 use crate::random::Random;
@@ -12,17 +12,20 @@ const VALUE_BYTES: usize = 100;
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct RepairCost {
-    /// The keys and values of one replica.
+    /// The size of the keys and values of one replica.
     pub data_bytes: u64,
-    /// Every message of anti-entropy, in both directions, until the replicas agreed.
+    /// The size of all anti-entropy messages, in both directions, until the replicas agreed.
     pub moved_bytes: u64,
 }
 
-/// Fills two replicas with `keys` values of 100 bytes, overwrites `differences` of them on one side of
-/// a network partition with hints switched off, heals it, and lets anti-entropy run.
+/// Measures the traffic that anti-entropy needs to repair a replica.
+///
+/// Fills two replicas with `keys` values of 100 bytes. Then partitions the network, and overwrites
+/// `differences` of the values on one side, with hints switched off. Finally heals the partition,
+/// and lets anti-entropy run.
 ///
 /// # Errors
-/// If a write fails or the replicas do not converge.
+/// Fails if a write fails or the replicas do not converge.
 pub fn repair_cost(keys: u64, differences: u64) -> Result<RepairCost, String> {
     let mut ring = Ring::default();
     (0..2).for_each(|node| ring.allocate(member(node)));
@@ -82,8 +85,11 @@ pub fn repair_cost(keys: u64, differences: u64) -> Result<RepairCost, String> {
     })
 }
 
-/// For at least `samples` heartbeats, the rounds until every node knew of it, in ascending order. In
-/// each round every node starts one exchange, in an order that is drawn for each trial.
+/// Measures how many gossip rounds a heartbeat needs to reach every node. Returns at least
+/// `samples` measurements, in ascending order.
+///
+/// In each round, every node starts one exchange. The order of the nodes is drawn at random for
+/// each trial.
 #[must_use]
 pub fn gossip_rounds(nodes: usize, samples: usize) -> Vec<u8> {
     let mut rounds = Vec::new();

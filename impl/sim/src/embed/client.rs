@@ -1,4 +1,5 @@
-//! The clients. They retry a command through the same [`Caller`] as a real member, and check its outcome.
+//! The simulated clients. They retry a command with the same [`Caller`] logic as a real member, and
+//! check its outcome.
 
 use super::member::failure;
 use super::oracle::{Oracle, decode, encode};
@@ -12,32 +13,34 @@ use ringleader_replica::{Event as HostRequest, Outcome};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Two clients share each caller, so that calls of one session overlap. The first caller sends single commands, as a
-/// member does in a cluster with an earlier release, and the others send batches.
+/// The number of clients. Two clients share each caller, so that calls of one session overlap. The
+/// first caller sends single commands, as a member does when its cluster includes an earlier
+/// release. The other callers send batches.
 pub(super) const CLIENTS: usize = 6;
 const ATTEMPT_TIMEOUT: u64 = 400 * MS;
 
-/// A command or a query that has not ended.
+/// A command or a query that is still in progress.
 struct Operation {
-    /// The numbers of the commands and their call. A query has none.
+    /// The numbers of the operation's commands, and the call that carries them. This is `None` for
+    /// a query.
     command: Option<(Range<usize>, Call)>,
-    /// The highest position that any client had seen when it began.
+    /// The highest position that any client had seen when the operation began.
     seen: usize,
-    /// Its open attempt.
+    /// The id of the attempt that is in flight.
     attempt: Option<RequestId>,
 }
 
 pub(super) struct Clients {
     callers: Vec<Caller>,
     operations: [Option<Operation>; CLIENTS],
-    /// The member that is believed to lead.
+    /// The member that the clients take to be the leader.
     leader: Option<u8>,
     next_command: usize,
     finished: usize,
     seen: usize,
     /// The commands that were reported to have no effect.
     refused: Vec<usize>,
-    /// For each caller, the commands whose order its session keeps.
+    /// The commands of each caller that its session must apply in order.
     ordered: [BTreeSet<usize>; CLIENTS / 2],
 }
 
@@ -106,7 +109,7 @@ impl<U: Subject> World<'_, U> {
             None => HostRequest::Read { id, query: Request::Query(&[]).encode() },
         };
         drop(oracle);
-        // Some attempts go anywhere, so that a deposed leader gets them too.
+        // Send some attempts to a random member, so that a deposed leader gets requests too.
         let known = clients.leader.filter(|_| self.random.chance(800_000));
         if let Some(to) =
             known.or_else(|| (!running.is_empty()).then(|| self.random.pick(&running)))
@@ -123,7 +126,7 @@ impl<U: Subject> World<'_, U> {
         let Some(client) = clients.operations.iter().position(waits) else { return Ok(()) };
         let mut operation = clients.operations[client].take().expect("it waits");
         let (caller, oracle) = (&mut clients.callers[client / 2], self.oracle.lock());
-        // A real caller gives up at its timeout.
+        // Sometimes stop retrying, as a real caller does at its timeout.
         let mut goes_on = !self.random.chance(30_000);
         let mut is_answered = false;
         match (outcome, &mut operation.command) {
@@ -161,7 +164,9 @@ impl<U: Subject> World<'_, U> {
                 (Some(Response::Expired(index)), Some((numbers, call))) => {
                     self.coverage.expiries += 1;
                     if caller.renew(call, index) {
-                        // The call has a new number. A real member renews all of its calls together, in their order.
+                        // The renewed call has a new number, so exempt its commands from the order
+                        // check. A real member keeps the order by renewing all of its calls
+                        // together.
                         clients.ordered[client / 2].retain(|it| !numbers.contains(it));
                     } else {
                         goes_on = false;
@@ -192,8 +197,9 @@ impl<U: Subject> World<'_, U> {
     }
 }
 
-/// Checks the position at which a command or a query was answered. The oracle has compared the answers at
-/// that position, and positions order all operations, so this makes the history linearizable.
+/// Checks the position in the command sequence at which a command or a query was answered. The
+/// oracle has already compared the answers at that position, and positions order all operations.
+/// This check is therefore enough to show that the history is linearizable.
 fn check_answer<M>(
     oracle: &Oracle<M>,
     command: Option<usize>,

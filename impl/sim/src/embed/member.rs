@@ -1,4 +1,5 @@
-//! One member: its disk, and a process with the real host, store and log, which can be killed.
+//! A simulated member. It has a disk, and a process that runs the real host, store and log and that
+//! can be killed.
 
 use super::oracle::SharedOracle;
 use super::subject::{Subject, Surroundings};
@@ -25,21 +26,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 pub(super) const FOUNDERS: u8 = 3;
-/// The founders, and the members that wait to be added.
+/// The total number of members, including those that are added after the founders.
 pub(super) const MEMBERS: u8 = 6;
 
 pub(super) struct Process<S: EmbeddedState> {
     pub(super) host: Host<S>,
     pub(super) wal: Wal,
-    /// Records that wait for the write in flight.
+    /// Log records that are queued behind the write in flight.
     pub(super) queued: Vec<(u64, LogRecord)>,
     pub(super) in_flight: Vec<(u64, LogRecord)>,
     pub(super) tasks: BTreeMap<u64, Task>,
-    /// The jobs of the state that are not scheduled yet, and those that are.
+    /// The state's background jobs that have not been scheduled yet. Scheduled jobs are in `jobs`.
     pub(super) new_jobs: Rc<RefCell<Vec<Job>>>,
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) wakes_at: Option<u64>,
-    /// Where its clocks begin.
+    /// The simulated time at which the process started. Its clocks count from there.
     pub(super) started: u64,
 }
 
@@ -52,15 +53,16 @@ impl<S: EmbeddedState> Process<S> {
 pub(super) struct Member<S: EmbeddedState> {
     disk: SimulatedDisk,
     pub(super) process: Option<Box<Process<S>>>,
-    /// How many commands its state holds.
+    /// The number of commands that the member's state has applied.
     pub(super) position: Arc<AtomicUsize>,
-    /// Counts its processes.
+    /// The number of processes that the member has started.
     pub(super) incarnation: u64,
-    /// Which side of a network partition it is on.
+    /// The member's side of a network partition.
     pub(super) side: bool,
 }
 
-/// No fault here makes the storage fail, so an error comes from the state machine.
+/// Reports an error as a `FAILURE` of the state machine. No fault in this simulation makes the
+/// storage fail, so the error must come from the state machine.
 pub(super) fn failure(error: impl Display) -> Violation {
     Violation::new("FAILURE", error.to_string())
 }
@@ -116,7 +118,8 @@ impl<S: EmbeddedState> Member<S> {
         Ok(())
     }
 
-    /// Kills the process in the middle of its disk work, and loses any part of what is not synced.
+    /// Kills the process in the middle of its disk work, and loses a random part of the unsynced
+    /// writes.
     pub(super) fn crash(
         &mut self,
         id: u8,
@@ -126,7 +129,7 @@ impl<S: EmbeddedState> Member<S> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
         self.disk.crash_after(random.below(12));
         let records = process.in_flight.iter().map(|(stream, record)| (*stream, record));
-        // The process does not live to see the results.
+        // Ignore the results, because the process dies before it could see them.
         let _ = write_groups(&mut process.wal, records);
         let (log, tasks) = (process.wal.reader(), std::mem::take(&mut process.tasks));
         let done: Vec<_> = tasks.into_values().map(|task| task.run(&log)).collect();
@@ -135,7 +138,8 @@ impl<S: EmbeddedState> Member<S> {
         }
         self.disk.crash_after(0);
         subject.crash(id, random, || {
-            // A store that is dropped during a panic does not try to close its file.
+            // Drop the process while unwinding, because a store that is dropped during a panic does
+            // not try to close its file.
             let died = catch_unwind(AssertUnwindSafe(move || {
                 let _dropped = (process, done);
                 resume_unwind(Box::new(()));

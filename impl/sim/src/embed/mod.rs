@@ -5,9 +5,10 @@
 //! crash and lose unsynced writes, and members are added and removed. Snapshots are taken every few
 //! commands. Sockets, threads and request forwarding are not covered.
 //!
-//! A reference copy of the machine applies each command once, and is never restored. Every member's answers
-//! are compared with it, and so are its answers to a sample of queries after each command and each restore.
-//! Snapshots themselves are not compared, so their encoding need not be canonical.
+//! A reference copy of the machine applies each command once, and is never restored. Every member's
+//! answers are compared with the reference's answers. After each command and each restore, a sample
+//! of queries is also run on both and compared. Snapshots themselves are not compared, so their
+//! encoding need not be canonical.
 //!
 //! | Check | It fails if |
 //! |---|---|
@@ -46,7 +47,7 @@ pub struct Coverage {
     pub queries: u64,
     /// Commands that were sent again although they had been applied.
     pub duplicates: u64,
-    /// Attempts that found their session or their answer evicted.
+    /// Attempts that found that their session or their stored answer had been evicted.
     pub expiries: u64,
     /// Crashes of a member.
     pub crashes: u64,
@@ -60,9 +61,10 @@ pub struct Coverage {
     pub membership_changes: u64,
     /// Crashes in the middle of restoring a state on disk.
     pub interrupted_restores: u64,
-    /// Retries that were told that their command was applied, by a state on disk that no longer had the answer.
+    /// Retries of an applied command whose answer was lost, because the state on disk no longer had
+    /// that answer.
     pub lost_answers: u64,
-    /// Batches that were turned back because they had overtaken an earlier one.
+    /// Batches that were rejected because they had overtaken an earlier batch.
     pub overtakings: u64,
 }
 
@@ -70,9 +72,9 @@ pub struct Coverage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Failure {
-    /// Its name: see [the module](self).
+    /// The name of the check, as listed in [the module](self).
     pub check: String,
-    /// What was seen.
+    /// A description of what went wrong.
     pub detail: String,
     /// The seed. If the machine is deterministic, `seed..seed + 1` repeats the run.
     pub seed: u64,
@@ -86,12 +88,14 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Runs one cluster for each seed. `machine` makes the state before the first command. `command` and `query`
-/// draw what clients send. The checks see only what answers reveal, so draw from few keys, and let the
-/// queries cover the whole state.
+/// Runs one cluster for each seed. `machine` creates the initial state. `command` and `query`
+/// generate what the clients send.
+///
+/// The checks can see only what the answers reveal. So use few keys, and make the queries cover the
+/// whole state.
 ///
 /// # Errors
-/// The first check that fails.
+/// Returns the first check that fails.
 pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
     seeds: Range<u64>,
     machine: impl Fn() -> M,
@@ -103,13 +107,15 @@ pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
     })
 }
 
-/// [`simulate`] for a state on disk. `open` opens the machine in a temporary directory, which is empty at first.
+/// Runs like [`simulate`], but for a state on disk. `open` opens the machine in a temporary
+/// directory, which is empty at first.
 ///
-/// A crash leaves the files either as they were at that moment, or as they were after the last `sync`, and some crashes
-/// come in the middle of a `restore`. The files are copied for that, so keep them small.
+/// A crash leaves the files either as they were at that moment, or as they were after the last
+/// `sync`. Some crashes happen in the middle of a `restore`. The simulation copies the files to do
+/// this, so keep them small.
 ///
 /// # Errors
-/// The first check that fails.
+/// Returns the first check that fails.
 pub fn simulate_on_disk<M: DiskStateMachine, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
     seeds: Range<u64>,
     open: impl Fn(&Path) -> Result<M, BoxError>,
@@ -121,14 +127,15 @@ pub fn simulate_on_disk<M: DiskStateMachine, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>
     })
 }
 
-/// [`simulate`] for a [`typed::StateMachine`]. For one on disk, give [`simulate_on_disk`] an [`Encoded`] machine, and
-/// [encode](typed::encode) the commands and queries.
+/// Runs like [`simulate`], but for a [`typed::StateMachine`]. For a typed machine on disk, give
+/// [`simulate_on_disk`] an [`Encoded`] machine, and [encode](typed::encode) the commands and
+/// queries.
 ///
 /// # Errors
-/// The first check that fails.
+/// Returns the first check that fails.
 ///
 /// # Panics
-/// If a command or a query cannot be encoded.
+/// Panics if a command or a query cannot be encoded.
 pub fn simulate_typed<M: typed::StateMachine>(
     seeds: Range<u64>,
     machine: impl Fn() -> M,

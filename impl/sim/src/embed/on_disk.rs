@@ -1,9 +1,12 @@
-//! The kind of machine that has files of its own.
+//! Simulates a state machine that keeps its state in its own files.
 //!
-//! Those files are real, in a temporary directory, so that any database can be simulated. A crash replaces them by a
-//! copy: for a killed process by one made just before it was dropped, and for a loss of power by one made after the last
-//! `sync`. Some databases hand each commit to the kernel, and others keep commits in memory until a sync. So that every
-//! database behaves in both ways, the simulation now and then syncs one behind its member's back.
+//! The files are real and live in a temporary directory, so that any database can be simulated. A
+//! crash replaces them with a copy. For a killed process, the copy is made just before the process
+//! is dropped. For a power loss, the copy is made after the last `sync`.
+//!
+//! Some databases hand each commit to the kernel, and others keep commits in memory until a sync.
+//! To get both behaviors from every database, the simulation occasionally calls `sync` without the
+//! member's knowledge.
 
 use super::member::failure;
 use super::oracle::{Answering, Observed, SharedOracle, encode};
@@ -17,7 +20,8 @@ use std::rc::Rc;
 use std::{fs, io};
 use tempfile::TempDir;
 
-/// The error with which the simulation ends a restore, because the member is to crash in its middle.
+/// The error with which the simulation aborts a restore, in order to crash the member partway
+/// through it.
 pub(super) const INTERRUPTED: &str = "the simulation interrupts this restore";
 
 type Open<'a, M> = &'a dyn Fn(&Path) -> Result<M, BoxError>;
@@ -33,7 +37,8 @@ impl<'a, M> WithFiles<'a, M> {
         Ok(Self { open, root: TempDir::new().map_err(failure)? })
     }
 
-    /// The files of a machine, and their copy from its last sync.
+    /// Returns the directory of a machine's live files, and the directory of their copy from the
+    /// last sync.
     fn directories(&self, name: &str) -> [PathBuf; 2] {
         [name, &format!("{name}.synced")].map(|it| self.root.path().join(it))
     }
@@ -48,7 +53,7 @@ impl<'a, M> WithFiles<'a, M> {
     }
 }
 
-/// Makes `to` a copy of the directory `from`, or empty if that does not exist.
+/// Makes `to` a copy of the directory `from`. If `from` does not exist, `to` is left empty.
 fn mirror(from: &Path, to: &Path) -> io::Result<()> {
     if to.try_exists()? {
         fs::remove_dir_all(to)?;
@@ -101,7 +106,8 @@ impl<M: DiskStateMachine> Subject for WithFiles<'_, M> {
         let observed = Observed::new(self.open(&name)?, oracle, &it.position);
         let (directories, random) = (self.directories(&name), Random::fork(it.seed, 0));
         let mut machine = Member { observed, directories, random, is_checked: false };
-        // An interrupted restore may have left anything, so the state is compared only once it is used.
+        // An interrupted restore may have left the files in any state, so the state is compared
+        // with the reference only once it is used.
         let applied = machine.observed.machine.0.applied().map_err(failure)?;
         machine.is_checked = applied == 0;
         machine.observed.set_position(machine.position_at(applied));
@@ -124,7 +130,8 @@ struct Member<M> {
     observed: Observed<DiskMachine<M>>,
     directories: [PathBuf; 2],
     random: Random,
-    /// Whether the state that it was opened with has been compared with the reference, or replaced.
+    /// Whether the state found at startup has been compared with the reference, or has been
+    /// replaced by a restore.
     is_checked: bool,
 }
 
@@ -149,7 +156,8 @@ impl<M: DiskStateMachine> DiskStateMachine for Member<M> {
         unreachable!("the adapter calls only `apply_batch`")
     }
 
-    /// The reference calls `apply` for each command, so this also checks that the two methods agree.
+    /// Applies a batch to the application's machine, and checks the answers. The reference calls
+    /// `apply` for each command, so this also checks that `apply_batch` and `apply` agree.
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
         if !std::mem::replace(&mut self.is_checked, true) {
             self.observed.observe_restore(self.observed.position());

@@ -1,4 +1,4 @@
-//! The reference copy of the state machine, with which each member's copy is compared.
+//! The oracle keeps a reference copy of the state machine, and compares each member's copy with it.
 //!
 //! The log carries a command's number in place of its bytes. A *position* is a count of applied commands.
 
@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A machine of either kind. A method that fails panics.
+/// A common interface to state machines in memory and on disk. Its methods panic if the machine
+/// returns an error.
 pub(super) trait Answering {
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
     fn query(&self, query: &[u8]) -> Vec<u8>;
     fn digest(&self) -> Option<u64>;
 }
 
-/// The oracle, as the world and all members share it. A run has one thread, but a machine on disk must be `Send`.
+/// A handle to the oracle, shared by the world and all members. A run has only one thread, but the
+/// handle uses a mutex because a machine on disk must be `Send`.
 pub(super) struct SharedOracle<M>(Arc<Mutex<Oracle<M>>>);
 
 impl<M> SharedOracle<M> {
@@ -23,7 +25,8 @@ impl<M> SharedOracle<M> {
         Self(Arc::new(Mutex::new(oracle)))
     }
 
-    /// A panic of the application's machine is reported as a failure, so the oracle stays in use after it.
+    /// Locks the oracle, and ignores poisoning. A panic in the application's machine is reported as
+    /// a failure, so the oracle is still needed afterwards.
     pub(super) fn lock(&self) -> MutexGuard<'_, Oracle<M>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -35,9 +38,9 @@ impl<M> Clone for SharedOracle<M> {
     }
 }
 
-/// What the reference has answered at one position.
+/// The answers of the reference at one position.
 struct Step {
-    /// The number of the command that led here, and its answer.
+    /// The number of the command that led to this position, and that command's answer.
     applied: Option<(usize, Vec<u8>)>,
     /// The answer to each query.
     answers: Vec<Vec<u8>>,
@@ -48,15 +51,17 @@ pub(super) struct Oracle<M> {
     pub(super) commands: Vec<Vec<u8>>,
     pub(super) queries: Vec<Vec<u8>>,
     reference: M,
-    /// A second copy that is never restored. While it agrees, the machine appears deterministic.
+    /// A second copy that is never restored. As long as it agrees with the reference, the machine
+    /// appears to be deterministic.
     twin: M,
-    /// By position.
+    /// The answers of the reference, indexed by position.
     steps: Vec<Step>,
     /// The position after each command, once it is applied.
     pub(super) positions: Vec<Option<usize>>,
     /// The position after each log index that holds a command.
     pub(super) indexes: BTreeMap<u64, usize>,
-    /// Snapshots that were restored, and states that were found on disk, since the world last counted them.
+    /// The number of snapshots restored since the world last collected this count. `reopens`
+    /// likewise counts states that were found on disk.
     pub(super) restores: u64,
     pub(super) reopens: u64,
     /// The first violation.
@@ -88,7 +93,7 @@ impl<M: Answering> Oracle<M> {
         }
     }
 
-    /// The position of the reference.
+    /// Returns the position of the reference.
     pub(super) fn position(&self) -> usize {
         self.steps.len().saturating_sub(1)
     }
@@ -97,7 +102,8 @@ impl<M: Answering> Oracle<M> {
         self.violation.get_or_insert(Violation::new(check, detail));
     }
 
-    /// Advances the reference by a command, or records its first answers.
+    /// Applies the command `number` to the reference and its twin, and records the answers. If
+    /// `number` is `None`, records the answers of the initial state.
     fn advance(&mut self, index: u64, number: Option<usize>) {
         let applied = number.map(|it| (it, self.reference.apply(index, &self.commands[it])));
         let answers: Vec<_> = self.queries.iter().map(|it| self.reference.query(it)).collect();
@@ -116,7 +122,7 @@ impl<M: Answering> Oracle<M> {
         );
     }
 
-    /// Compares what a copy has answered at a position with the reference.
+    /// Compares a copy's answers at `position` with the answers of the reference.
     fn compare(&mut self, position: usize, found: &Step, was_restored: bool) {
         let expected = &self.steps[position];
         let applied = found.applied.iter().zip(&expected.applied);
@@ -143,7 +149,8 @@ impl<M: Answering> Oracle<M> {
         self.fail(check, detail);
     }
 
-    /// A member is about to apply a command, which leads it to `position`.
+    /// Checks a command that a member is about to apply, and that will bring the member to
+    /// `position`. Advances the reference if no member has reached that position yet.
     fn before_apply(&mut self, position: usize, index: u64, number: usize) {
         if position == self.steps.len() {
             if self.positions[number].replace(position).is_some() {
@@ -162,16 +169,17 @@ impl<M: Answering> Oracle<M> {
     }
 }
 
-/// A member's copy of the machine. It answers with its position, having checked the machine's answer.
+/// A wrapper around a member's copy of the machine. It checks each of the machine's answers against
+/// the oracle, and returns its position to the client in place of the answer.
 pub(super) struct Observed<M> {
     pub(super) machine: M,
-    /// The world reads it too.
+    /// The number of commands that this copy has applied. The counter is shared with the world.
     position: Arc<AtomicUsize>,
     was_restored: bool,
     pub(super) oracle: SharedOracle<M>,
 }
 
-/// A number, padded to `length` so that the log grows as it would with the real command.
+/// Encodes a number, padded to `length` so that the log grows as it would with the real command.
 pub(super) fn encode(number: usize, length: usize) -> Vec<u8> {
     let mut bytes = number.to_le_bytes().to_vec();
     bytes.resize(length.clamp(bytes.len(), 256), 0);
@@ -211,7 +219,8 @@ impl<M: Answering> Observed<M> {
         );
     }
 
-    /// The first call makes the reference answer its queries, where the adapter catches a panic.
+    /// Records the initial answers of the reference, on the first call only. This is done here and
+    /// not in the constructor, so that the adapter catches any panic of the machine.
     fn begin(&self) {
         let mut oracle = self.oracle.lock();
         if oracle.steps.is_empty() {
@@ -249,7 +258,8 @@ impl<M: Answering> Observed<M> {
         encode(self.position(), 0)
     }
 
-    /// The machine has got its state from a snapshot or from its disk.
+    /// Checks the machine after it has loaded the state at `position` from a snapshot or from its
+    /// disk.
     pub(super) fn observe_restore(&mut self, position: usize) {
         self.set_position(position);
         self.was_restored = true;

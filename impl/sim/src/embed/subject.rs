@@ -1,4 +1,5 @@
-//! What the simulation needs of either kind of machine, and the kind that lives in memory.
+//! The interface between the simulation and the machine under test, and its implementation for
+//! machines in memory.
 
 use super::oracle::{Answering, Observed, SharedOracle, decode, encode};
 use crate::random::Random;
@@ -11,27 +12,27 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// What a member's process gives to its state.
+/// The resources that a member's process provides to its state.
 pub(super) struct Surroundings {
     pub(super) member: u8,
     pub(super) store: Store,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) limits: Limits,
     pub(super) workers: Workers,
-    /// Where the state reports its position.
+    /// The counter in which the state reports its position.
     pub(super) position: Arc<AtomicUsize>,
     pub(super) seed: u64,
 }
 
-/// The application's machine in one run.
+/// The application's machine under test in one run, either in memory or on disk.
 pub(super) trait Subject {
     type Machine: Answering;
     type State: EmbeddedState;
 
-    /// Two machines in the state before the first command.
+    /// Creates two machines in the initial state: the reference and its twin.
     fn references(&self) -> Result<[Self::Machine; 2], Violation>;
 
-    /// The state of a process that starts.
+    /// Creates the state for a member's process that is starting.
     fn states(
         &self,
         surroundings: Surroundings,
@@ -50,7 +51,7 @@ pub(super) trait Subject {
     }
 }
 
-/// Makes a [`StateMachine`].
+/// A subject that creates a [`StateMachine`] in memory with the given function.
 pub(super) struct InMemory<'a, M>(pub(super) &'a dyn Fn() -> M);
 
 pub(super) struct MemoryMachine<M>(M);

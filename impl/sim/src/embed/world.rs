@@ -1,4 +1,4 @@
-//! The event loop, which drives each member's host as a node does, and the faults.
+//! The event loop and the fault injection. The loop drives each member's host as a real node does.
 
 use super::Coverage;
 use super::client::{CLIENTS, Clients};
@@ -24,28 +24,29 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The faults end by this time, even if the clients have not finished.
 const FAULTS_END: u64 = 20_000 * MS;
-/// No run takes this long unless it is stuck.
+/// The time limit of a run. Only a run that is stuck takes this long.
 const DURATION_MAX: u64 = 120_000 * MS;
 
-/// What happens to one process.
+/// An input to a member's process.
 pub(super) enum Input {
     Packet(NodeId, Packet),
     Request(Request),
     Wake,
-    /// The log write in flight ends.
+    /// The log write in flight completes.
     Written,
     Task(u64),
-    /// A job of a state on disk runs.
+    /// A background job of a state on disk runs.
     Job(u64),
 }
 
 pub(super) enum Event {
-    /// For this member, if its process is still that incarnation.
+    /// An input for the given member and incarnation. It is dropped if the member has restarted
+    /// since.
     Member(u8, u64, Input),
     Start(u8),
     /// A client sends its next attempt.
     Attempt(usize),
-    /// An attempt ends for its client. A timeout is an unknown outcome.
+    /// A client receives the outcome of an attempt. A timeout is delivered as an unknown outcome.
     Answer(RequestId, Outcome),
     Fault,
     HealNetwork,
@@ -65,7 +66,7 @@ pub(super) struct World<'a, U: Subject> {
     loss: u32,
     /// The ids whose removal was requested.
     retired: ReplicaSet,
-    /// The membership changes that have not ended.
+    /// The membership changes that are still in progress.
     changes: BTreeSet<RequestId>,
     last_number: u64,
 }
@@ -77,7 +78,8 @@ pub(super) fn run(
     coverage: &mut Coverage,
 ) -> Result<(), Violation> {
     let mut random = Random::fork(seed, 1);
-    // Tiny limits, so that a short run reaches them. With the greatest, members crash before their first snapshot.
+    // Use tiny limits, so that a short run reaches them. With the largest value, members crash
+    // before their first snapshot.
     let bytes = random.pick(&[300, 300, 1500, 1500, 1 << 20]);
     let tuning = Tuning {
         checkpoint_bytes: bytes,
@@ -107,7 +109,8 @@ pub(super) fn run(
     world.run()
 }
 
-/// A guess at the size of the final state, so that a snapshot has several parts but not thousands.
+/// Estimates the size of the final state. The chunk size is derived from it, so that a snapshot has
+/// several parts but not thousands.
 fn machine_bytes(commands: &[Vec<u8>]) -> usize {
     commands.iter().map(Vec::len).sum::<usize>().min(1 << 20)
 }
@@ -151,7 +154,7 @@ impl<U: Subject> World<'_, U> {
         self.queue.arrange(self.now + self.random.between(least, most), event);
     }
 
-    /// Schedules an input for the present process of a member.
+    /// Schedules an input for the current process of a member.
     pub(super) fn input(&mut self, delay: (u64, u64), id: u8, input: Input) {
         self.after(delay, Event::Member(id, self.members[usize::from(id)].incarnation, input));
     }
@@ -165,24 +168,24 @@ impl<U: Subject> World<'_, U> {
         self.now > FAULTS_END || self.clients.are_done()
     }
 
-    /// Whether a fault hits a message. `weight` makes that more likely.
+    /// Decides at random whether a fault hits a message. `weight` multiplies the probability.
     pub(super) fn is_unlucky(&mut self, weight: u32) -> bool {
         !self.is_calm() && self.random.chance(weight * self.loss)
     }
 
-    /// The members whose processes run.
+    /// Returns the members whose processes are running.
     pub(super) fn running(&self) -> Vec<u8> {
         (0..MEMBERS).filter(|&id| self.members[usize::from(id)].process.is_some()).collect()
     }
 
-    /// The member that leads the highest term.
+    /// Returns the leader with the highest term, and its status.
     fn leader(&self) -> Option<(u8, Status)> {
         let all =
             (0..).zip(&self.members).filter_map(|(id, it)| Some((id, it.replica()?.status())));
         all.filter(|(_, it)| it.role == Role::Leader).max_by_key(|(_, it)| it.term)
     }
 
-    /// Whether every voter has applied everything.
+    /// Returns whether every voter has applied every command.
     fn has_settled(&self) -> bool {
         let position = self.oracle.lock().position();
         let is_current = |id: ReplicaId| {
@@ -236,7 +239,7 @@ impl<U: Subject> World<'_, U> {
         Ok(())
     }
 
-    /// Adds an unused member to a cluster of three, and removes one from a larger cluster.
+    /// Adds an unused member if the cluster has three voters, and removes a voter if it has more.
     fn change_members(&mut self, leader: u8, voters: ReplicaSet) {
         let is_unused = |id: &ReplicaId| !voters.contains(*id) && !self.retired.contains(*id);
         let change = if voters.size() > FOUNDERS.into() {
@@ -254,7 +257,8 @@ impl<U: Subject> World<'_, U> {
         self.input((0, 0), leader, Input::Request(Request::Change { id, change }));
     }
 
-    /// One turn of a member's driver.
+    /// Runs one turn of a member's driver: passes an input to the host, and carries out the
+    /// resulting actions.
     fn turn(&mut self, id: u8, incarnation: u64, input: Input) -> Result<(), Violation> {
         let member = &mut self.members[usize::from(id)];
         let is_current = member.incarnation == incarnation;
@@ -345,7 +349,7 @@ impl<U: Subject> World<'_, U> {
         }
     }
 
-    /// Starts the next log write, and sets the member's alarm.
+    /// Starts the next log write, and schedules a wake-up for the member's next deadline.
     fn schedule(&mut self, id: u8) {
         let now = self.now;
         let Some(process) = &mut self.members[usize::from(id)].process else { return };

@@ -9,7 +9,8 @@ use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Model steps that the history checker may take for each item; most need a few thousand.
+/// The number of model steps that the history checker may take for each item. Most items need a few
+/// thousand.
 const STEPS_MAX: u64 = 20_000_000;
 
 impl World {
@@ -27,7 +28,7 @@ impl World {
         for command in self.oracle.commands() {
             *committed.entry(digest::of(command.as_bytes())).or_default() += 1;
         }
-        // Commands that remove an item are all the same.
+        // Skip deletions, because all commands that delete the same item are identical.
         let is_unique =
             |at: usize| !matches!(self.history.records[at].action.call, CellCall::Delete);
         for (at, record) in self.history.records.iter().enumerate().filter(|(at, _)| is_unique(*at))
@@ -52,13 +53,14 @@ impl World {
         Ok(())
     }
 
-    /// `TABLE-1`: replicas at the same applied index hold the same data, and those of the healed
-    /// quorum have applied everything. `FLIGHT-1`: one replica's flight recording replays to the
-    /// same state.
+    /// Checks `TABLE-1`: replicas at the same applied index hold the same data, and the replicas of
+    /// the healed quorum have applied everything. Also checks `FLIGHT-1` on one replica: its flight
+    /// recording replays to the same state.
     fn check_replicas(&self) -> Result<(), Violation> {
         let (_, voters) = self.oracle.members();
         let mut in_turn = self.reachable.iter().cycle();
-        // One of up to five.
+        // Pick one of the reachable nodes, of which there are at most five. 60 is divisible by
+        // every possible count.
         let replayed = in_turn.nth(usize::try_from(self.plan.seed % 60).expect("below 60"));
         let mut by_applied: BTreeMap<u64, (usize, u64)> = BTreeMap::new();
         for (at, node) in self.nodes.iter().enumerate() {
@@ -97,7 +99,8 @@ impl World {
         Ok(())
     }
 
-    /// `READ-2`: an eventual read returns what some committed prefix wrote.
+    /// Checks `READ-2`: an eventually consistent read returns a value that some committed write has
+    /// stored.
     fn check_eventual_reads(&self) -> Result<(), Violation> {
         let committed: BTreeSet<u64> =
             self.oracle.commands().map(|it| digest::of(it.as_bytes())).collect();

@@ -1,4 +1,5 @@
-//! Clients. Each runs one operation at a time, follows redirects to the leader and records its history.
+//! The simulated clients. Each runs one operation at a time, follows redirects to the leader and
+//! records its history.
 
 use super::plan::{MS, OperationKind};
 use super::workload::{Response, Workload};
@@ -19,13 +20,13 @@ const LEADERLESS_MAX: u64 = 2_500 * MS;
 /// How an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ended {
-    /// Not yet.
+    /// The operation is still in progress.
     Open,
-    /// With an answer.
+    /// The operation was answered.
     Done,
-    /// It has had and will have no effect.
+    /// The operation had no effect, and never will.
     Failed,
-    /// It may have an effect, or not.
+    /// The operation may or may not take effect.
     Unknown,
 }
 
@@ -37,35 +38,36 @@ pub(crate) struct Recorded {
     pub(crate) invoked: u64,
     pub(crate) returned: u64,
     pub(crate) ended: Ended,
-    /// The command, of a write.
+    /// The command, if the operation is a write.
     pub(crate) command: Option<Command>,
-    /// An eventual read, which is not part of the linearizability check.
+    /// Whether this is an eventually consistent read, which the linearizability check leaves out.
     pub(crate) eventual: bool,
 }
 
 /// An operation under way.
 #[derive(Clone, Debug)]
 struct Current {
-    /// Its place among the records.
+    /// The index of the operation in the history's records.
     record: usize,
     kind: OperationKind,
     query: Command,
     since: u64,
-    /// The node that was asked and has not answered.
+    /// The node that has been sent the request and has not yet answered.
     asked: Option<u8>,
 }
 
 /// One client.
 pub(crate) struct Client {
     pub(crate) id: u8,
-    /// What is left to do, the last first.
+    /// The remaining operations, in reverse order.
     todo: Vec<Todo>,
     current: Option<Current>,
-    /// Counts what was sent and what it waited for: an answer to an earlier attempt is stale.
+    /// The number of the current attempt, used to recognize stale answers. It increases whenever a
+    /// request is sent or an attempt ends.
     pub(crate) attempt: u32,
-    /// The node that it believes to be the leader.
+    /// The node that the client takes to be the leader.
     leader: u8,
-    /// The value it saw last of each item.
+    /// The last value that the client saw of each item.
     seen: BTreeMap<u8, Option<i64>>,
     values: i64,
     random: Random,
@@ -78,7 +80,7 @@ struct Todo {
     kind: OperationKind,
 }
 
-/// Counts moments of the history: invocations and returns, each apart.
+/// A logical clock for the history. It gives each invocation and each return a distinct time.
 #[derive(Debug, Default)]
 pub(crate) struct Moments(u64);
 
@@ -89,7 +91,7 @@ impl Moments {
     }
 }
 
-/// What clients share.
+/// The workload and the history of operations, which all clients share.
 pub(crate) struct History {
     pub(crate) workload: Workload,
     pub(crate) records: Vec<Recorded>,
@@ -99,9 +101,9 @@ pub(crate) struct History {
 /// What a client does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// It tries (again) then.
+    /// The client sends a new request or a retry at the given time.
     Asks(u64),
-    /// It has nothing to do.
+    /// The client has nothing to do.
     Nothing,
 }
 
@@ -110,7 +112,8 @@ impl History {
         Self { workload: Workload::new(keys), records: Vec::new(), moments: Moments::default() }
     }
 
-    /// The operations for the history checker, without failed ones and eventual reads.
+    /// Returns the operations for the history checker. Failed operations and eventually consistent
+    /// reads are left out.
     pub(crate) fn operations(&self) -> Vec<Operation<CellAction>> {
         let mut operations = Vec::with_capacity(self.records.len());
         for (index, it) in self.records.iter().enumerate() {
@@ -145,7 +148,7 @@ impl Client {
         }
     }
 
-    /// Gives it operations, in the order of time.
+    /// Assigns operations to an idle client. They must be in chronological order.
     pub(crate) fn give(&mut self, operations: impl Iterator<Item = (u64, u8, OperationKind)>) {
         let mut todo: Vec<Todo> =
             operations.map(|(at, key, kind)| Todo { at, key, kind }).collect();
@@ -162,7 +165,8 @@ impl Client {
         self.todo.is_empty() && self.current.is_none()
     }
 
-    /// When it starts its next operation, unless one is in progress.
+    /// Returns when the client starts its next operation. Returns `Nothing` if an operation is in
+    /// progress or none is left.
     pub(crate) fn next(&self, now: u64) -> Next {
         match (&self.current, self.todo.last()) {
             (None, Some(todo)) => Next::Asks(todo.at.max(now)),
@@ -225,7 +229,8 @@ impl Client {
         self.current = Some(Current { record, kind, query, since: now, asked: None });
     }
 
-    /// The request as an event, if the client still waits for this attempt.
+    /// Returns the request as an event for the replica, if the client is still waiting for this
+    /// attempt.
     pub(crate) fn request(&self, attempt: u32) -> Option<Event> {
         let current = self.current.as_ref().filter(|_| attempt == self.attempt)?;
         let (id, query) = (request_id(self.id, attempt), current.query.clone());
@@ -239,16 +244,16 @@ impl Client {
         })
     }
 
-    /// The attempt for which the client waits on this node, if any.
+    /// Returns the attempt for which the client awaits an answer from `node`, if any.
     pub(crate) fn waits_for(&self, node: u8) -> Option<u32> {
         let asked = self.current.as_ref().and_then(|current| current.asked);
         (asked == Some(node)).then_some(self.attempt)
     }
 
-    /// An attempt has ended.
+    /// Handles the outcome of an attempt, and returns what the client does next.
     ///
     /// # Errors
-    /// When an answer is one that no correct server gives.
+    /// Fails if no correct server could have given this answer.
     pub(crate) fn hear(
         &mut self,
         now: u64,
@@ -262,7 +267,7 @@ impl Client {
             return Ok(Next::Nothing);
         };
         current.asked = None;
-        // Any later answer is stale.
+        // Make any later answer to this attempt stale.
         self.attempt += 1;
         let is_write = history.records[current.record].command.is_some();
         let ended = match outcome {
@@ -279,7 +284,7 @@ impl Client {
                 return Ok(Next::Asks(now + self.random.between(2 * MS, 40 * MS)));
             }
             Outcome::Unknown if is_write => Ended::Unknown,
-            // A read without an answer says nothing.
+            // A read without an answer has no effect and reveals nothing, so it counts as failed.
             Outcome::NotLeader { .. } | Outcome::Refused(_) | Outcome::Unknown => Ended::Failed,
             Outcome::GivesWay => {
                 return Err(Violation::new("ANSWER", "a client is told of a transfer".to_owned()));
@@ -302,7 +307,7 @@ impl Client {
     }
 }
 
-/// Records an answer in the history and in what the client knows.
+/// Records an answer in the history, and updates the value that the client last saw.
 fn learn(
     seen: &mut BTreeMap<u8, Option<i64>>,
     action: &mut CellAction,
@@ -335,18 +340,18 @@ fn learn(
     Ok(())
 }
 
-/// A request id that is unique in the run.
+/// Returns a request id that is unique within the run.
 pub(crate) fn request_id(client: u8, attempt: u32) -> RequestId {
     RequestId(u64::from(client) << 32 | u64::from(attempt))
 }
 
-/// The client and the attempt in a request id.
+/// Extracts the client and the attempt from a request id.
 pub(crate) fn named_by(id: RequestId) -> (u8, u32) {
     let client = u8::try_from(id.0 >> 32).expect("made by `request_id`");
     (client, u32::try_from(id.0 & u64::from(u32::MAX)).expect("the lower half"))
 }
 
-/// An action in words.
+/// Describes an action in words.
 pub(crate) fn words(action: &CellAction) -> String {
     let token = |token: &Token| match token {
         Token::Number(number) => number.to_string(),

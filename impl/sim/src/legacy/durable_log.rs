@@ -11,7 +11,7 @@ use ringleader_wire::Command;
 use ringleader_wire::record::{self, Logged};
 use std::collections::VecDeque;
 
-/// A record of a log.
+/// The position, length and digest of a log record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kept {
     pub(crate) position: Lsn,
@@ -30,19 +30,20 @@ impl Kept {
 pub(crate) struct DurableLog {
     /// The records, oldest first, without those that were trimmed.
     records: VecDeque<Kept>,
-    /// How many of them belong to the last WAL batch, in which damage looks like a torn write.
+    /// The number of records in the last WAL batch. Damage to these records is indistinguishable
+    /// from a torn write.
     last_group: usize,
-    /// The fold of all.
+    /// The durable Raft state that results from applying all the records.
     pub(crate) durable: Durable<Command>,
-    /// Records below this may be gone.
+    /// Records below this position may have been trimmed.
     trimmed_below: Lsn,
     /// The number of snapshots installed.
     pub(crate) installed: u64,
 }
 
 impl DurableLog {
-    /// Adds records that were reported durable, with their positions. The log of the process that
-    /// wrote them is given if it still runs.
+    /// Adds records that were reported durable, with their positions. `held` is the in-memory log
+    /// of the process that wrote them, if that process is still running.
     pub(crate) fn keep(
         &mut self,
         records: &[LogRecord],
@@ -65,7 +66,8 @@ impl DurableLog {
         self.last_group = records.len();
     }
 
-    /// The replica needs nothing below `below`, and the log begins at `start` now.
+    /// Records a trim. The replica needs no record below `below`, and the log now begins at
+    /// `start`.
     pub(crate) fn trim(&mut self, below: Lsn, start: Lsn) {
         self.trimmed_below = self.trimmed_below.max(below);
         self.drop_below(start);
@@ -77,19 +79,19 @@ impl DurableLog {
         }
     }
 
-    /// A durable record whose damage must be detected, if there is one. The closure picks an index
-    /// below its argument.
+    /// Returns a durable record in which damage must be detected, if there is such a record.
+    /// `choose` picks an index below its argument.
     pub(crate) fn any_record(&self, choose: impl FnOnce(usize) -> usize) -> Option<Kept> {
         let count = self.records.len().checked_sub(self.last_group).filter(|&count| count > 0)?;
         Some(self.records[choose(count)])
     }
 
-    /// `WAL-1`, `WAL-2`: recovery finds every durable record that was not trimmed, and at most the
-    /// whole batch in flight in addition.
+    /// Checks `WAL-1` and `WAL-2`. Recovery must find every durable record that was not trimmed.
+    /// Beyond those, it must find either the whole batch that was in flight, or nothing.
     pub(crate) fn check(&mut self, found: &[Kept], flight: &[LogRecord]) -> Result<(), Violation> {
         let lost = |detail: String| Err(Violation::new("WAL-1", detail));
         if let Some(first) = found.first() {
-            // A trim that was cut short may have done its work.
+            // A trim that was interrupted may still have removed records.
             self.drop_below(first.position.min(self.trimmed_below));
         }
         let known = self.records.len();
@@ -114,8 +116,8 @@ impl DurableLog {
     }
 }
 
-/// Shares equal commands with the log of the process, to save memory: a run keeps them to its end,
-/// for each node.
+/// Replaces the commands in `write` with shared references to equal commands in the process's log.
+/// This saves memory, because a run keeps every node's commands until it ends.
 fn share(write: &mut Write<Command>, log: &Log<Command>) {
     let Write::Append { after, entries } = write else { return };
     for (index, entry) in (after.0 + 1..).map(LogIndex).zip(entries) {

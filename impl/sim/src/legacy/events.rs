@@ -1,6 +1,6 @@
 //! The events in the queue of a run, and their payloads.
 
-/// A scheduled event. It is small: its payload waits in a slot.
+/// A scheduled event. To keep the type small, large payloads are stored separately in slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scheduled {
     /// A message reaches a node.
@@ -57,7 +57,7 @@ impl<T> Slots<T> {
     }
 
     /// # Panics
-    /// When the slot is empty: each is taken once.
+    /// Panics if the slot is empty. Each payload may be taken only once.
     pub(crate) fn take(&mut self, slot: u32) -> T {
         self.free.push(slot);
         self.slots[slot as usize].take().expect("a slot is taken once")

@@ -161,7 +161,7 @@ impl World {
         }
     }
 
-    /// A fault of the plan ends, unless the heal has ended it.
+    /// Ends a planned fault, unless the healing phase has already ended all faults.
     pub(crate) fn end_fault(&mut self, number: u32) -> Result<(), Violation> {
         if self.phase != Phase::Faults {
             return Ok(());
@@ -212,7 +212,7 @@ impl World {
         self.queue.arrange(self.now + span, Scheduled::Ends { number });
     }
 
-    /// The target of a fault, if it is running.
+    /// Returns the index of the node that a fault targets, if that node is running.
     fn running(&self, target: Target) -> Option<usize> {
         let at = match target {
             Target::Node(node) => usize::from(node),
@@ -240,7 +240,7 @@ impl World {
         self.counts[FaultKind::TornWrite] += u64::from(loss.lost > 0 && loss.kept > 0);
     }
 
-    /// Makes a node checkpoint, which stalls it.
+    /// Makes a node write a checkpoint, which stalls the node.
     fn checkpoint(&mut self, at: usize) -> Result<(), String> {
         let stall = self.nodes[at].random.between(MS, 40 * MS);
         let now = self.now;

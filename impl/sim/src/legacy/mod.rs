@@ -1,4 +1,5 @@
-//! The retired simulation of one Raft group. It stays for the programs that use it, and gets no new features.
+//! The retired simulation of one Raft group. It is kept for the programs that use it, and gets no
+//! new features.
 //!
 //! The real parts are the machine (`ringleader-core`), the effect interpreter with its timers and group commit
 //! (`ringleader-replica`), the write-ahead log and the tree (`ringleader-storage`), the server's state machine adapter

@@ -1,4 +1,5 @@
-//! One node: the real replica, log and tables on simulated disks, in a process that can be killed.
+//! A simulated node. It runs the real replica, log and tables on simulated disks, in a process that
+//! can be killed.
 
 use super::durable_log::{DurableLog, Kept};
 use super::plan::{Latency, MS, Plan};
@@ -29,14 +30,16 @@ use std::sync::{Arc, OnceLock};
 
 const TREE: &str = "tree";
 
-/// A snapshot part holds one or two items, so that most snapshots have several.
+/// The size of a snapshot part. A part holds only one or two items, so that most snapshots have
+/// several parts.
 const SNAPSHOT_PART_BYTES: usize = 200;
 
-/// The bit of redb's file that says which of two commits is the latest. No checksum covers it: flipped, the
-/// tree is whole and a checkpoint older. Only the log shows that, and the node refuses to start as for other damage.
+/// The bit in redb's file that selects the later of its two commits. No checksum covers this bit.
+/// If it flips, the tree is intact but one checkpoint older. Only the log reveals that, and the
+/// node then refuses to start, as it does for other damage.
 const LATEST_COMMIT_BIT: u64 = 9 * 8;
 
-/// As in production.
+/// The same election timeout as in production.
 pub(crate) const ELECTION_TIMEOUT: u64 = 300 * MS;
 const HEARTBEAT_INTERVAL: u64 = 50 * MS;
 
@@ -62,8 +65,8 @@ fn config(plan: &Plan, id: ReplicaId) -> Config {
     }
 }
 
-/// A disk with an empty tree, as left by a process that is killed right after creating it. No fault
-/// is injected at that stage, so all nodes copy the same one.
+/// Returns a disk with an empty tree, as left by a process that is killed right after creating the
+/// tree. No fault is injected at that stage, so all nodes copy the same disk.
 fn empty_tree() -> &'static SimulatedDisk {
     static MADE: OnceLock<SimulatedDisk> = OnceLock::new();
     MADE.get_or_init(|| {
@@ -85,17 +88,17 @@ pub(crate) struct Process {
     pub(crate) inbox: VecDeque<Event>,
     /// Finished writes that have not been handled yet.
     pub(crate) completed: Vec<Written>,
-    /// Records that wait for the write in flight.
+    /// Log records that are queued behind the write in flight.
     pub(crate) queued: Vec<LogRecord>,
     /// Records that are being written.
     pub(crate) flight: Option<Vec<LogRecord>>,
-    /// When the event queue wakes it for a timer, in true time.
+    /// The true time of the next wake-up that is scheduled for the process's timers.
     pub(crate) wakes_at: Option<u64>,
-    /// It handles nothing before this time.
+    /// The time until which the process is busy and handles no input.
     pub(crate) busy_until: u64,
-    /// Whether the event queue has it go on at that time.
+    /// Whether an event is scheduled to resume the process at `busy_until`.
     pub(crate) resume_scheduled: bool,
-    /// How much of its committed log the oracle has checked.
+    /// The index up to which the oracle has checked the process's committed log.
     pub(crate) seen: LogIndex,
     pub(crate) actions: Vec<Action>,
 }
@@ -112,20 +115,20 @@ pub(crate) struct Node {
     pub(crate) clock: Clock,
     rate: u64,
     pub(crate) process: Option<Box<Process>>,
-    /// Counts its processes.
+    /// The number of processes that the node has started.
     pub(crate) incarnation: u32,
     pub(crate) presence: Presence,
     pub(crate) paused_until: u64,
-    /// Writes of the log take so much longer, until then.
+    /// The extra latency of each log write, and the time until which it applies.
     pub(crate) slow: (u64, u64),
-    /// A disk fault was injected.
+    /// Whether a disk fault has been injected.
     disk_fails: bool,
     is_full: bool,
-    /// The operation of the log's disk that fails.
+    /// The number of the operation that will fail on the log's disk.
     log_fails_at: Option<u64>,
-    /// Its tree's disk is about to stop in the middle of something, as if power failed.
+    /// Whether the tree's disk is about to stop partway through its work, as in a power failure.
     pub(crate) tree_stops: bool,
-    /// What is to be damaged before the next start.
+    /// The part of the node's storage to damage before its next start.
     pub(crate) damage: Damage,
     pub(crate) durable_log: DurableLog,
     /// The WAL batch in flight when the process ended. It may or may not be on the disk.
@@ -133,42 +136,43 @@ pub(crate) struct Node {
     pub(crate) random: Random,
 }
 
-/// Whether there is a node.
+/// Whether a node is in service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// Not yet: it may join later.
+    /// The node has never run, and may join later.
     Spare,
-    /// It runs, or may start again.
+    /// The node is running, or may start again.
     Here,
-    /// Its log or its disks are gone: it comes back only by a repair.
+    /// The node has lost its log or its disks, and can come back only through a repair.
     Lost,
 }
 
-/// What is damaged while a node is down.
+/// The part of a node's storage that is damaged while the node is down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Damage {
     #[default]
     Nothing,
-    /// A durable record of its log.
+    /// A durable record of the node's log.
     Log,
-    /// A bit of its tree.
+    /// One bit of the node's tree.
     Tree,
 }
 
-/// How a start went.
+/// The result of starting a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Started {
-    /// It runs.
+    /// The node is running.
     Runs {
-        /// The tree was damaged, and is built again from the log.
+        /// Whether the tree was damaged, and is being rebuilt from the log.
         tree_rebuilt: bool,
     },
-    /// It refuses to start: its log is damaged, or its tree is damaged and its log trimmed.
+    /// The node refuses to start. Either its log is damaged, or its tree is damaged and its log has
+    /// been trimmed.
     Refused {
-        /// What is damaged.
+        /// The part that is damaged.
         what: Damage,
     },
-    /// Its disk failed.
+    /// The node's disk failed during the start.
     Failed,
 }
 
@@ -212,7 +216,7 @@ impl Node {
         self.process.as_ref().map(|process| process.replica.group())
     }
 
-    /// What its disk holds, as far as it was reported.
+    /// Returns the state that the node has reported as durable.
     pub(crate) fn durable(&self) -> &Durable<Command> {
         &self.durable_log.durable
     }
@@ -221,12 +225,12 @@ impl Node {
         &self.durable_log.durable.log
     }
 
-    /// It runs, or may start again.
+    /// Returns whether the node is running or may start again.
     pub(crate) fn is_here(&self) -> bool {
         self.presence == Presence::Here
     }
 
-    /// Whether its log is certainly complete enough to rebuild its tree.
+    /// Returns whether the node's log is certain to be complete enough to rebuild its tree.
     pub(crate) fn can_build_its_tree(&self) -> bool {
         self.durable().log.start().index == LogIndex::ZERO && self.left_in_flight.is_none()
     }
@@ -240,17 +244,17 @@ impl Node {
         self.clock.set_rate(now, rate);
     }
 
-    /// How long the next write of the log takes, and whether it is slowed.
+    /// Returns the latency of the next log write, and whether a fault has slowed it.
     pub(crate) fn write_latency(&mut self, now: u64, disk: Latency) -> (u64, bool) {
         let latency = disk.draw(&mut self.random);
         let (extra, until) = self.slow;
         if now < until { (latency + extra, true) } else { (latency, false) }
     }
 
-    /// Starts a process on what the disks hold.
+    /// Starts a process that recovers from the node's disks.
     ///
     /// # Errors
-    /// When they have lost data that was reported durable.
+    /// Fails if the disks have lost data that was reported durable.
     pub(crate) fn start(&mut self, now: u64) -> Result<Started, Violation> {
         assert!(self.process.is_none(), "a node runs one process");
         self.incarnation += 1;
@@ -314,7 +318,8 @@ impl Node {
         let replica = replica.map_err(|error| Violation::new("ENGINE-3", error.to_string()))?;
         let seed = self.random.draw();
         self.process = Some(Box::new(Process {
-            // What its tree holds must have been committed: the oracle looks at all of it again.
+            // Everything in the tree must have been committed, so the oracle checks the whole log
+            // again.
             seen: LogIndex::ZERO,
             replica,
             wal,
@@ -335,7 +340,7 @@ impl Node {
     /// Gives a lost node new disks, with a copy of a peer's state on them.
     ///
     /// # Errors
-    /// When the peer cannot read its state. The node stays lost.
+    /// Fails if the peer cannot read its state. The node then stays lost.
     pub(crate) fn restore(
         &mut self,
         mark: SnapshotMark,
@@ -398,7 +403,8 @@ impl Node {
         Ok(Ok((TableState::new(tables, SNAPSHOT_PART_BYTES), rebuilt)))
     }
 
-    /// Flips a bit of a record that a later one knows to be durable. False if there is none.
+    /// Flips a bit in a log record that a later record shows to be durable. Returns false if there
+    /// is no such record.
     fn flip_in_log(&mut self) -> bool {
         let random = &mut self.random;
         let Some(record) = self.durable_log.any_record(|count| random.index(count)) else {
@@ -412,18 +418,19 @@ impl Node {
         true
     }
 
-    /// Flips a bit of the tree, if there is one, and says which.
+    /// Flips a bit of the tree's file, if the file exists, and returns the bit's position.
     fn flip_in_tree(&mut self) -> Option<u64> {
         let disk: &dyn Disk = &self.tree_disk;
         let file = disk.open(TREE).ok()?;
         let length = file.length().unwrap_or(0);
-        // The first pages of a small tree are those in use.
+        // Prefer the first pages, because a small tree uses only those.
         let within = if self.random.chance(700_000) { length.min(64 << 10) } else { length };
         let mut bytes = vec![0; usize::try_from(within).expect("a tree in memory")];
         if within == 0 || file.read_at(0, &mut bytes).is_err() {
             return None;
         }
-        // Most of a page may be unused, and a flip there would have no effect.
+        // Look for a nonzero byte. Most of a page may be unused, and a flip there would have no
+        // effect.
         let from = self.random.index(bytes.len());
         let used = (from..bytes.len()).chain(0..from).find(|&at| bytes[at] != 0);
         let bit = 8 * used.unwrap_or(from) as u64 + self.random.below(8);
@@ -431,13 +438,15 @@ impl Node {
         Some(bit)
     }
 
-    /// Ends the process. Of a write in flight some may have been done; returns whether one was.
+    /// Kills the process, and returns whether a write was in flight. Part of that write may reach
+    /// the disk.
     pub(crate) fn end(&mut self) -> bool {
         let Some(mut process) = self.process.take() else { return false };
         let flight = process.flight.take();
         let in_flight = flight.is_some();
         if let Some(flight) = &flight {
-            // Zero to all of its operations; the last choice is that it is written, unreported.
+            // Let anything from none to all of the write's disk operations happen. In the last case
+            // the write is complete, but never reported.
             let operations = self.random.below(4);
             self.log_disk.crash_after(operations);
             // The result is not reported.
@@ -461,7 +470,8 @@ impl Node {
         self.disk_fails = true;
     }
 
-    /// Whether the operation that failed was a write or a sync: they take turns.
+    /// Returns whether the failed operation was a write or a sync. The two alternate, starting with
+    /// a write at operation `first`.
     pub(crate) fn failed_operation_since(&self, first: u64) -> FaultKind {
         match self.log_fails_at {
             Some(at) if at >= first && (at - first) % 2 == 1 => FaultKind::SyncError,
@@ -512,7 +522,7 @@ impl Node {
         self.left_in_flight = Some(group);
     }
 
-    /// Power fails, and the process has ended.
+    /// Cuts the power to the node's disks. The process must already have ended.
     pub(crate) fn lose_power(&mut self) -> Loss {
         assert!(self.process.is_none(), "the process ends first");
         let mode = self.random.below(4);
@@ -529,8 +539,9 @@ impl Node {
 }
 
 impl Process {
-    /// How many entries it is done with, and whether those are all that it holds. It has applied them, or
-    /// knows as a log replica that they are committed.
+    /// Returns how many entries the replica has finished with, and whether those are all its
+    /// entries. An entry is finished once it is applied or, on a log replica, known to be
+    /// committed.
     pub(crate) fn progress(&self) -> (u64, bool) {
         let status = self.replica.status();
         let done =
@@ -538,8 +549,8 @@ impl Process {
         (done.0, done == status.last)
     }
 
-    /// Kills the process. Dropping a tree closes it, which is wasted work on a crashed disk; redb
-    /// skips that while a panic unwinds.
+    /// Kills the process by dropping it while a panic unwinds. A normal drop would close the tree,
+    /// which is wasted work on a crashed disk, but redb skips the close during unwinding.
     fn dies(self: Box<Self>) {
         let died = catch_unwind(AssertUnwindSafe(move || {
             let _process = self;
@@ -548,7 +559,7 @@ impl Process {
         assert!(died.is_err(), "it does not survive that");
     }
 
-    /// The reader of the entries that a peer lacks.
+    /// Returns the reader that fetches from the log the entries that peer `to` lacks.
     pub(crate) fn reader(&mut self, to: ReplicaId) -> &mut StoredReader {
         let wal = &self.wal;
         self.readers.entry(to).or_insert_with(|| StoredReader::new(wal.reader(), STREAM))

@@ -1,5 +1,6 @@
-//! The operator, who repairs or replaces damaged nodes, replaces some healthy ones, and sometimes
-//! repeats or cancels an add. Also the choice of the quorum that is healed at the end.
+//! The simulated operator. It repairs or replaces damaged nodes, replaces some healthy nodes, and
+//! sometimes repeats or cancels the addition of a member. This module also chooses the quorum that
+//! is healed at the end of a run.
 
 use super::node::{Node, Presence};
 use super::world::{OPERATOR, World};
@@ -11,20 +12,21 @@ use ringleader_replica::Event;
 use ringleader_replica::repair::{Donation, Offer};
 use ringleader_wire::Command;
 
-/// The operator acts on one poll in this many.
+/// The operator acts on about one in this many polls.
 const ACTS_EVERY: u64 = 3;
 
 /// The operator's state.
 #[derive(Debug, Default)]
 pub(crate) struct Operator {
-    /// A member whose log or disk is gone, or may be, until it has left.
+    /// The member that has lost, or may have lost, its log or disk. It stays here until it has left
+    /// the group.
     gone: Option<u8>,
-    /// How many healthy members are to be replaced. A spare whose add was interrupted by an
-    /// election waits for the next reason to add one.
+    /// How many healthy members are still to be replaced. If an election interrupts the addition of
+    /// a spare, that spare waits until there is another reason to add a member.
     pub(crate) swaps: u32,
     /// How many spare nodes have been used.
     joined: u8,
-    /// A copy that is being prepared.
+    /// The repair whose snapshot is being prepared, if any.
     repair: Option<Repair>,
     /// How many nodes were repaired.
     pub(crate) repairs: u64,
@@ -39,15 +41,15 @@ struct Repair {
 }
 
 impl World {
-    /// The leader's machine, if its configuration is committed and it has no learner.
+    /// Returns the leader's Raft state, if its configuration is committed and it has no learner.
     fn settled(&self) -> Option<&Group<Command>> {
         let group = self.nodes[self.leader()?].group()?;
         let is_settled = group.members_index() <= group.commit() && group.learner().is_none();
         is_settled.then_some(group)
     }
 
-    /// Whether the group can afford to lose this node's data, and if so records the loss. At most
-    /// one node is lost at a time.
+    /// Returns whether the group can afford to lose this node's data, and if so records the loss.
+    /// At most one node is lost at a time.
     pub(crate) fn may_lose(&mut self, at: usize) -> bool {
         let node = self.nodes[at].id;
         let voters = self.settled().map(Group::voters);
@@ -107,13 +109,14 @@ impl World {
         self.ask_change(Change::Add(ReplicaId(spare)))
     }
 
-    /// Now and then repeats or cancels the add in progress.
+    /// Occasionally repeats or cancels the addition of a member that is in progress.
     fn reconsider_add(&mut self) -> Result<(), Violation> {
         let learner = self.leader().and_then(|at| self.nodes[at].group()?.learner());
         let Some(learner) = learner else { return Ok(()) };
         match self.random.below(8) {
             0 => {
-                // The request may come too late and remove a voter, whose id must not be used again.
+                // Count the spare as used. The request may arrive after the learner has become a
+                // voter, and the id of a removed voter must not be reused.
                 self.operator.joined = self.operator.joined.max(learner.0 - self.plan.nodes + 1);
                 self.ask_change(Change::Remove(learner))
             }
@@ -165,7 +168,7 @@ impl World {
         self.ask_node(at, OPERATOR, |id| Event::Change { id, change })
     }
 
-    /// Whether a reachable learner is catching up, or a configuration is uncommitted.
+    /// Returns whether a reachable learner is catching up, or a configuration is uncommitted.
     pub(crate) fn is_change_in_progress(&self) -> bool {
         let group = self.leader().and_then(|at| self.nodes[at].group());
         group.is_some_and(|group| {
@@ -181,8 +184,9 @@ impl World {
         }
     }
 
-    /// Every configuration that may still decide something: the last committed one, all later ones,
-    /// and those that would result from promoting a learner.
+    /// Returns every configuration that may still take part in a decision. These are the last
+    /// committed configuration, all later ones, and those that would result from promoting a
+    /// learner.
     pub(crate) fn configurations(&self) -> Vec<ReplicaSet> {
         let (committed_at, committed) = self.oracle.members();
         let mut all = vec![committed];
@@ -204,8 +208,8 @@ impl World {
         all
     }
 
-    /// Configurations in appends that have not been handled yet. Their leader may have lost its own
-    /// copy.
+    /// Returns the configurations in append messages that have not been handled yet. The leader
+    /// that sent such a configuration may have lost its own copy.
     fn configurations_in_flight(&self) -> Vec<(LogIndex, ReplicaSet)> {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let arrived = processes.flat_map(|it| &it.inbox).filter_map(|event| {
@@ -227,7 +231,8 @@ impl World {
         all
     }
 
-    /// A small set of nodes that contains both quorums of every such configuration.
+    /// Chooses a small set of nodes that satisfies both quorums of every configuration that may
+    /// still take part in a decision.
     pub(crate) fn choose_quorum(&mut self) -> Vec<u8> {
         let configurations = self.configurations();
         let here = self.nodes.iter().filter(|node| node.is_here());
@@ -253,7 +258,8 @@ mod tests {
     use ringleader_core::group::{Entry, Membership};
     use ringleader_core::ids::{LogEnd, Term};
 
-    /// A leader sends a configuration of four and loses power just before the heal: two are too few.
+    /// A leader sends a configuration of four nodes, and loses power just before the healing phase.
+    /// Healing two nodes is then not enough.
     #[test]
     fn the_heal_counts_a_configuration_that_is_only_in_flight() {
         let plan = Plan { nodes: 3, spares: 1, ..Plan::of_seed(0, Size::default()) };

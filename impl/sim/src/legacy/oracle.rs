@@ -10,14 +10,14 @@ use ringleader_wire::Command;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// What was seen so far of the whole group.
+/// Everything that the oracle has observed about the group so far.
 #[derive(Debug)]
 pub(crate) struct Oracle {
-    /// The last configuration that was committed, and where.
+    /// The index and voters of the last committed configuration.
     members: (LogIndex, ReplicaSet),
     /// The entries that some replica considered committed, by index.
     committed: Vec<Committed<Command>>,
-    /// Who led which term.
+    /// The leader of each term.
     leaders: BTreeMap<Term, ReplicaId>,
 }
 
@@ -27,18 +27,18 @@ impl Oracle {
         Self { members, committed: Vec::new(), leaders: BTreeMap::new() }
     }
 
-    /// The voters of the last configuration that was committed, and where that is.
+    /// Returns the index and voters of the last committed configuration.
     pub(crate) fn members(&self) -> (LogIndex, ReplicaSet) {
         self.members
     }
 
-    /// How many configurations were committed.
+    /// Returns how many configurations were committed.
     pub(crate) fn changes(&self) -> u64 {
         let payloads = self.committed.iter().map(|it| &it.entry.payload);
         payloads.filter(|payload| matches!(payload, Payload::Members(_))).count() as u64
     }
 
-    /// The commands that were committed, in order.
+    /// Returns the committed commands, in order.
     pub(crate) fn commands(&self) -> impl Iterator<Item = &Command> {
         self.committed.iter().filter_map(|it| match &it.entry.payload {
             Payload::Command(command) => Some(command),
@@ -80,7 +80,7 @@ impl Oracle {
         }
     }
 
-    /// `COMMIT-3` for the trimmed part of a log.
+    /// Checks `COMMIT-3` for the trimmed prefix of a log.
     fn on_start(&self, group: &Group<Command>, seen: &mut LogIndex) -> Result<(), Violation> {
         let start = group.log().start();
         if *seen >= start.index {
@@ -97,7 +97,8 @@ impl Oracle {
         Err(Violation::new("COMMIT-3", detail))
     }
 
-    /// `COMMIT-3`, entry by entry: a payload is there from when it is committed until it is applied.
+    /// Checks `COMMIT-3` for one committed entry. An entry's payload is available for comparison
+    /// from its commit until it is applied. After that, only the term is compared.
     fn on_committed(&mut self, group: &Group<Command>, index: LogIndex) -> Result<(), Violation> {
         let differs = |what: String| Violation::new("COMMIT-3", what);
         let at = usize::try_from(index.0 - 1).expect("few entries");
@@ -123,7 +124,8 @@ impl Oracle {
         }
     }
 
-    /// The voters of the leader of the latest term that a running node knows.
+    /// Returns the voters according to the leader of the latest term that any running node has
+    /// seen.
     fn voters(&self, groups: &[&Group<Command>]) -> Option<ReplicaSet> {
         if self.members.0 == LogIndex::ZERO && groups.iter().all(|it| it.members_index().0 == 0) {
             return Some(self.members.1);
@@ -133,7 +135,7 @@ impl Oracle {
         Some(leader.voters())
     }
 
-    /// The predicates that look at whole logs.
+    /// Checks the invariants that need the whole logs of all nodes.
     pub(crate) fn check_group(&self, nodes: &[Node]) -> Result<(), Violation> {
         let groups: Vec<_> = nodes.iter().filter_map(Node::group).collect();
         if !invariant::at_most_one_leader_per_term(&groups) {
@@ -176,7 +178,8 @@ impl Oracle {
     }
 }
 
-/// A node's log with all payloads. Those that its machine has released come from its disk.
+/// Returns a node's log with all payloads. Payloads that the replica has released from memory are
+/// taken from the durable log.
 fn whole_log(node: &Node) -> Cow<'_, Log<Command>> {
     let Some(group) = node.group() else { return Cow::Borrowed(node.durable_log()) };
     let held = group.log();

@@ -1,8 +1,8 @@
 //! The plan of a run: its operations, faults and limits. It is drawn from the seed in advance, so that
 //! shrinking can remove items one by one.
 //!
-//! Each seed switches on its own choice of faults, at its own rates: a run with every fault at once
-//! hides what one of them alone would show (Groce et al., "Swarm testing", ISSTA 2012).
+//! Each seed enables its own subset of the faults, at its own rates. A run with every fault at once
+//! can hide a bug that a single fault would expose (Groce et al., "Swarm testing", ISSTA 2012).
 
 use crate::clock::{RATE_MAX, RATE_MIN};
 use crate::random::Random;
@@ -12,72 +12,76 @@ use ringleader_replica::Tuning;
 
 pub use crate::conditions::{Latency, MS, Network};
 
-/// How large a run is.
+/// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size {
-    /// Operations of clients in the phase with faults.
+    /// The number of client operations during the fault phase.
     pub operations: u32,
-    /// Faults that are planned, at least; what the network does to single messages comes on top.
+    /// The minimum number of planned faults. Network faults that hit single messages are not
+    /// counted here.
     pub faults: u32,
 }
 
 impl Default for Size {
-    /// What the gate runs.
+    /// Returns the size that the project's standard checks use.
     fn default() -> Self {
         Self { operations: 600, faults: 8 }
     }
 }
 
-/// A run.
+/// The plan of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// The seed of everything that is decided while it runs.
+    /// The seed for all random decisions during the run.
     pub seed: u64,
-    /// Replicas: 3 or 5.
+    /// The number of replicas, which is 3 or 5.
     pub nodes: u8,
-    /// Spare nodes that can replace members. Half of the runs have none, and a fixed membership.
+    /// The number of spare nodes that can replace members. Half of the runs have no spares, and so
+    /// have a fixed membership.
     pub spares: u8,
-    /// The members and spares that are log replicas: a minority, and none in most runs.
+    /// The members and spares that are log replicas. They are always a minority, and most runs have
+    /// none.
     pub log_replicas: ReplicaSet,
-    /// Clients, each with one operation at a time.
+    /// The number of clients. Each runs one operation at a time.
     pub clients: u8,
-    /// Items.
+    /// The number of distinct items.
     pub keys: u8,
     /// What the network does to messages.
     pub network: Network,
-    /// How long the log's disk takes.
+    /// The latency of the log's disk.
     pub disk: Latency,
     /// Limits of the group and of its storage.
     pub limits: Limits,
-    /// What goes wrong, by time.
+    /// The faults, in chronological order.
     pub faults: Vec<Planned>,
-    /// What clients do, by time.
+    /// The client operations, in chronological order.
     pub operations: Vec<PlannedOperation>,
 }
 
-/// Limits that decide which paths of the code a run takes.
+/// Limits that determine which code paths a run takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Of the group's configuration.
+    /// The maximum number of entries in one append message.
     pub append_entries_max: u64,
-    /// Of the group's configuration.
+    /// The maximum number of entries in flight to one follower.
     pub inflight_entries_max: u64,
-    /// Of the log.
+    /// The length of a log segment.
     pub segment_length: u64,
-    /// Of the tree.
+    /// The size at which the tree flushes the changes that it buffers in memory.
     pub delta_bytes_max: usize,
-    /// Of the tree.
+    /// The maximum number of keys that a flush of the tree writes in one transaction.
     pub fold_keys_max: usize,
-    /// Of the replica: how soon it makes its state durable, and logs can be trimmed.
+    /// The replica's tuning, which determines how soon it makes its state durable and logs can be
+    /// trimmed.
     pub tuning: Tuning,
 }
 
-/// A fault and when it comes.
+/// A fault and the time at which it is injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planned {
     /// Microseconds since the start.
     pub at: u64,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
@@ -86,23 +90,23 @@ pub struct Planned {
 pub enum Fault {
     /// A network partition between these nodes and the others.
     Cut {
-        /// Bits of node numbers.
+        /// The nodes on one side, as a bit mask of node numbers.
         nodes: u8,
-        /// How long.
+        /// How long the partition lasts.
         span: u64,
     },
     /// A one-way network partition between two nodes.
     OneWayCut {
-        /// The speaker.
+        /// The sender whose messages are dropped.
         from: u8,
-        /// Who does not hear it.
+        /// The receiver that does not get them.
         to: u8,
-        /// How long.
+        /// How long the partition lasts.
         span: u64,
     },
-    /// A process ends, and starts again after a while.
+    /// A process is killed, and starts again after a while.
     Kill {
-        /// Whose.
+        /// The node whose process is killed.
         node: Target,
         /// How long it is down.
         span: u64,
@@ -116,62 +120,62 @@ pub enum Fault {
     },
     /// All nodes lose power.
     AllDown {
-        /// How long the first of them is down.
+        /// The time until the first node restarts.
         span: u64,
     },
     /// A process is paused.
     Pause {
-        /// Whose.
+        /// The node whose process is paused.
         node: Target,
-        /// How long.
+        /// How long the pause lasts.
         span: u64,
     },
-    /// A clock goes at another rate from now on.
+    /// A clock runs at a different rate from now on.
     ClockRate {
-        /// Whose.
+        /// The node whose clock changes.
         node: u8,
-        /// Parts of a million.
+        /// The new rate, in parts per million.
         rate: u64,
     },
     /// Each write of a log takes longer.
     SlowDisk {
-        /// Whose.
+        /// The node whose disk is slow.
         node: Target,
-        /// How much longer.
+        /// The extra latency of each write.
         extra: u64,
-        /// For how long.
+        /// How long the disk stays slow.
         span: u64,
     },
     /// The log's next write, or its sync, fails.
     LogError {
-        /// Whose.
+        /// The node whose log fails.
         node: Target,
-        /// Which operation from now on: writes and syncs take turns.
+        /// The disk operation that fails, counted from now. Writes and syncs alternate.
         operation: u64,
     },
     /// The disk is full.
     DiskFull {
-        /// Whose.
+        /// The node whose disk is full.
         node: Target,
-        /// For how long.
+        /// How long the disk stays full.
         span: u64,
     },
     /// A durable log record is corrupted while the node is down. This happens at most once per run,
     /// because the node then refuses to start.
     LogDamage {
-        /// Whose.
+        /// The node whose log is damaged.
         node: u8,
     },
     /// A bit of the tree changes while the node is down.
     TreeDamage {
-        /// Whose.
+        /// The node whose tree is damaged.
         node: Target,
     },
-    /// An operation of the disk under the tree fails in a checkpoint.
+    /// An operation on the tree's disk fails during a checkpoint.
     TreeError {
-        /// Whose.
+        /// The node whose disk fails.
         node: Target,
-        /// Which operation from now on.
+        /// The disk operation that fails, counted from now.
         operation: u64,
     },
     /// A node checkpoints, which stalls it for a while. This is not a fault.
@@ -183,7 +187,7 @@ pub enum Fault {
     CrashInCheckpoint {
         /// The node.
         node: Target,
-        /// After so many operations of its disk.
+        /// The number of disk operations that complete before the power fails.
         operation: u64,
     },
     /// A node loses power during its next operation on the tree: a checkpoint, or staging a
@@ -191,7 +195,7 @@ pub enum Fault {
     CrashInTree {
         /// The node.
         node: Target,
-        /// After so many operations of its disk.
+        /// The number of disk operations that complete before the power fails.
         operation: u64,
     },
     /// A node loses its disks, and a spare replaces it.
@@ -205,25 +209,25 @@ pub enum Fault {
     Transfer,
 }
 
-/// Whom a fault hits.
+/// The node that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// This node.
+    /// The node with this number.
     Node(u8),
     /// The leader at that time, if there is one.
     Leader,
 }
 
-/// What a client does.
+/// A client operation in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlannedOperation {
-    /// Not before this; microseconds since the start.
+    /// The earliest time at which the operation starts, in microseconds since the start of the run.
     pub at: u64,
-    /// Who.
+    /// The client that performs the operation.
     pub client: u8,
-    /// To which item.
+    /// The key of the item.
     pub key: u8,
-    /// What.
+    /// The kind of operation.
     pub kind: OperationKind,
 }
 
@@ -232,7 +236,7 @@ pub struct PlannedOperation {
 pub enum OperationKind {
     /// A strong read.
     Get,
-    /// A read of whatever the node that is asked has applied.
+    /// An eventually consistent read, which returns whatever the receiving node has applied.
     GetEventual,
     /// A write of a new value.
     Put,
@@ -245,7 +249,7 @@ pub enum OperationKind {
 }
 
 impl Plan {
-    /// The run of a seed.
+    /// Draws the plan for a seed.
     #[must_use]
     pub fn of_seed(seed: u64, size: Size) -> Self {
         let mut random = Random::fork(seed, 1);
@@ -359,7 +363,7 @@ impl Plan {
     }
 }
 
-/// How many things [`Plan::draw_fault`] chooses from.
+/// The number of alternatives that [`Plan::draw_fault`] chooses from.
 const DRAWN: u64 = 20;
 
 fn network(random: &mut Random) -> Network {
@@ -382,7 +386,8 @@ fn network(random: &mut Random) -> Network {
 }
 
 fn limits(random: &mut Random) -> Limits {
-    // A batch of appends is one record, and fits in a segment: each entry takes some 150 bytes.
+    // A batch of appends is one record, which must fit in a segment. Each entry takes about 150
+    // bytes.
     let (segment_length, inflight) = random.pick(&[
         (16 << 10, [1, 4, 16]),
         (64 << 10, [1, 16, 128]),
@@ -396,8 +401,9 @@ fn limits(random: &mut Random) -> Limits {
         delta_bytes_max: random.pick(&[1 << 12, 1 << 15, 4 << 20]),
         fold_keys_max: random.pick(&[2, 6, 20_000]),
         tuning: Tuning {
-            // A write takes a block of the log, and a log of four times this length makes one due, too:
-            // with less than 16 KiB every few writes would.
+            // A checkpoint is also due when the log reaches four times this size, and each write
+            // takes a whole block of the log. Below 16 KiB, there would be a checkpoint every few
+            // writes.
             checkpoint_bytes: random.pick(&[1 << 14, 1 << 15, 1 << 20]),
             base_interval_bytes: random.pick(&[1 << 11, 1 << 13, 1 << 15]),
             held_back_bytes: random.pick(&[0, 1 << 12, 1 << 20]),
@@ -406,7 +412,7 @@ fn limits(random: &mut Random) -> Limits {
     }
 }
 
-/// Some of the first members, or the first that joins.
+/// Chooses the log replicas: a minority of the initial members, the first spare, or none.
 fn log_replicas(random: &mut Random, nodes: u8, spares: u8) -> ReplicaSet {
     let ids = match random.below(6) {
         0 => nodes - nodes / 2..nodes,

@@ -3,22 +3,22 @@
 use crate::fault::FaultCounts;
 use crate::violation::Violation;
 
-/// One run.
+/// The counters and the verdict of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// Its seed.
     pub seed: u64,
-    /// A digest of everything that happened: equal for equal runs.
+    /// A digest of everything that happened. Identical runs have the same digest.
     pub digest: u64,
     /// Entries taken from the event queue.
     pub events: u64,
     /// Events that replicas were given: messages, requests, timers, completed writes.
     pub steps: u64,
-    /// How long it took, in virtual time.
+    /// The length of the run in virtual time.
     pub virtual_ms: u64,
     /// Operations of clients that got an answer.
     pub done: u64,
-    /// Operations that surely had no effect.
+    /// Operations that certainly had no effect.
     pub failed: u64,
     /// Operations of unknown outcome.
     pub unknown: u64,
@@ -32,7 +32,7 @@ pub struct Report {
     pub snapshots: u64,
     /// Nodes that were repaired from a peer.
     pub repairs: u64,
-    /// How often entries that a candidate pulled arrived.
+    /// How often a candidate received entries that it had pulled.
     pub pulls: u64,
     /// Faults that had an effect.
     pub faults: FaultCounts,
@@ -41,17 +41,17 @@ pub struct Report {
 }
 
 impl Report {
-    /// The number of operations checked, including those without an answer.
+    /// Returns the number of operations checked, including those without an answer.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.done + self.unknown
     }
 }
 
-/// Many runs.
+/// The totals of many runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
-    /// How many.
+    /// The number of runs.
     pub seeds: u64,
     /// The sum of [`Report::events`].
     pub events: u64,
@@ -79,11 +79,11 @@ pub struct Sum {
     pub pulls: u64,
     /// The sum of [`Report::faults`].
     pub faults: FaultCounts,
-    /// The fewest judged operations of a run.
+    /// The smallest number of checked operations in any run.
     pub operations_least: u64,
-    /// The fewest faults of a run.
+    /// The smallest number of faults in any run.
     pub faults_least: u64,
-    /// A digest of the digests, in the order of seeds.
+    /// A digest of the runs' digests, in seed order.
     pub digest: u64,
 }
 

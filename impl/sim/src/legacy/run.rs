@@ -15,7 +15,7 @@ pub fn run_seed(seed: u64, size: Size) -> Report {
     run(&Plan::of_seed(seed, size))
 }
 
-/// Runs a plan to its end or to the first violation. A panic counts as one.
+/// Runs a plan to its end or to the first violation. A panic counts as a violation.
 #[must_use]
 pub fn run(plan: &Plan) -> Report {
     run_world(plan, None).0
@@ -43,7 +43,8 @@ fn run_world(plan: &Plan, recorder: Option<Recorder>) -> (Report, Recorder) {
     };
     let (mut report, recorder) = (world.report(violation), world.recorder.take());
     let closed = caught(|| {
-        // Closing storage still writes. Testing that on one node is enough.
+        // Closing the storage still writes to the disk. It is enough to test that on one node, so
+        // kill the others.
         for node in world.nodes.iter_mut().skip(1) {
             node.end();
         }
@@ -55,7 +56,7 @@ fn run_world(plan: &Plan, recorder: Option<Recorder>) -> (Report, Recorder) {
     (report, recorder.unwrap_or_default())
 }
 
-/// Whether a report shows a violation, as opposed to a checker that gave up.
+/// Returns whether a report shows a violation, as opposed to a checker that gave up.
 #[must_use]
 pub fn is_violated(report: &Report) -> bool {
     report.violation.as_ref().is_some_and(|it| it.check != UNDECIDED)

@@ -14,7 +14,8 @@ pub(crate) struct Recorder {
 #[derive(Debug)]
 struct Told {
     step: Step,
-    /// It adds nothing to a diagram: a heartbeat, a confirmation or an early timer.
+    /// Whether the step adds nothing to a diagram, such as a heartbeat, a confirmation or an early
+    /// timer.
     is_routine: bool,
 }
 
@@ -31,7 +32,7 @@ impl Recorder {
         self.steps.push(Told { step: Step { node, from, what, notes: Vec::new() }, is_routine });
     }
 
-    /// Adds what followed from the last step.
+    /// Adds a note about a consequence of the last step.
     pub(crate) fn note(&mut self, node: u8, what: String) {
         match self.steps.last_mut() {
             Some(told) if told.step.node == node => {
@@ -42,7 +43,7 @@ impl Recorder {
         }
     }
 
-    /// The last steps, without those that say nothing new.
+    /// Returns a trace of the last steps, without the routine ones.
     pub(crate) fn trace(&self, seed: u64, nodes: u8, property: &str, steps_max: usize) -> Trace {
         let told: Vec<&Told> = self.steps.iter().filter(|told| !told.is_routine).collect();
         let first = told.len().saturating_sub(steps_max.min(STEPS_MAX));

@@ -39,7 +39,7 @@ impl From<StateError> for Stop {
 }
 
 impl World {
-    /// The process of a node, if it is still the one that was meant.
+    /// Returns a node's process, if it is still the given incarnation.
     pub(crate) fn process_of(&mut self, at: usize, incarnation: u32) -> Option<&mut Process> {
         let node = &mut self.nodes[at];
         node.process.as_deref_mut().filter(|_| node.incarnation == incarnation)
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// Lets a node do what is ready, unless it is down, paused or busy.
+    /// Lets a node handle its pending work, unless the node is down, paused or busy.
     pub(crate) fn turn(&mut self, at: usize) -> Result<(), Violation> {
         let now = self.now;
         let node = &mut self.nodes[at];
@@ -112,7 +112,7 @@ impl World {
         }
     }
 
-    /// One turn. Returns whether the replica has just begun to lead.
+    /// Runs one turn of the event loop. Returns whether the replica has just become leader.
     fn work(&mut self, at: usize, process: &mut Process) -> Result<bool, Stop> {
         let local = self.nodes[at].clock.read(self.now);
         let before = self.recorder.is_some().then(|| process.replica.status());
@@ -143,14 +143,15 @@ impl World {
             // Applied entries may be released, so the oracle checks them first.
             leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         }
-        // The server stops applying and reading when its time is up. A third of the seeds stop early.
+        // The real server stops applying and reading when its time slice ends. To simulate that, a
+        // third of the seeds stop early.
         let seed = self.plan.seed;
         let mut budget = if seed.is_multiple_of(3) { 0..seed / 3 % 4 } else { 0..u64::MAX };
         let to_apply = process.replica.apply_while(local, || budget.next().is_some())?;
         leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         self.carry_out(at, process)?;
         self.begin_write(at, process);
-        // Inputs that arrive while it is busy form one batch.
+        // Inputs that arrive while the process is busy form one batch.
         process.busy_until = self.now + (handled as u64).div_ceil(4);
         if (to_apply || !process.inbox.is_empty()) && !process.resume_scheduled {
             process.resume_scheduled = true;
@@ -171,8 +172,8 @@ impl World {
         Ok(leads)
     }
 
-    /// Answers local reads ahead of earlier inputs, as the server does. It takes only every other
-    /// attempt, so that some reads always go through the queue.
+    /// Answers local reads ahead of earlier inputs, as the server does. Only every other attempt
+    /// takes this shortcut, so that some reads always go through the queue.
     fn read_at_once(&mut self, process: &mut Process, local: Tick) -> Result<(), Stop> {
         let mut at = 0;
         while let Some(event) = process.inbox.get(at) {
@@ -196,7 +197,7 @@ impl World {
         Ok(())
     }
 
-    /// Carries out what the replica asks for.
+    /// Carries out the replica's pending actions.
     fn carry_out(&mut self, at: usize, process: &mut Process) -> Result<(), Stop> {
         let local = self.nodes[at].clock.read(self.now);
         let id = self.nodes[at].id;
@@ -236,7 +237,8 @@ impl World {
         Ok(())
     }
 
-    /// Sends a message after checking `ELECTION-2`: the disk backs what it claims.
+    /// Sends a message, after checking `ELECTION-2`: whatever the message promises must already be
+    /// durable.
     fn say(&mut self, at: usize, envelope: Envelope) -> Result<(), Violation> {
         if !promise_is_durable(self.nodes[at].durable(), envelope.to, &envelope.message) {
             let detail =
@@ -246,7 +248,7 @@ impl World {
         self.send(envelope)
     }
 
-    /// Starts a write of everything that waits, unless one is in flight.
+    /// Starts writing all queued records, unless a write is already in flight.
     fn begin_write(&mut self, at: usize, process: &mut Process) {
         if process.flight.is_some() || process.queued.is_empty() {
             return;
@@ -259,8 +261,8 @@ impl World {
         self.queue.arrange(self.now + latency, what);
     }
 
-    /// The write in flight ends: only now the disk is asked for it, so that a crash before may have
-    /// any part of it.
+    /// Completes the write in flight. The records go to the simulated disk only now, so that an
+    /// earlier crash can leave any part of them on the disk.
     pub(crate) fn written(&mut self, at: usize, incarnation: u32) -> Result<(), Violation> {
         if self.process_of(at, incarnation).is_none() {
             return Ok(());
@@ -275,8 +277,8 @@ impl World {
                 let places = written.positions.iter().copied();
                 node.durable_log.keep(&flight, places, Some(process.replica.group().log()));
                 process.completed.push(written);
-                // Its log begins with a snapshot that its tree does not hold yet: a moment too short for
-                // power to fail in it by chance.
+                // The log now begins with a snapshot that the tree does not hold yet. This window
+                // is too short for a random power failure to hit, so inject one deliberately.
                 let is_delicate = node.durable_log.installed > installed;
                 if is_delicate && self.phase == Phase::Faults && self.random.chance(200_000) {
                     self.counts[FaultKind::PowerLoss] += 1;
@@ -298,7 +300,8 @@ impl World {
         }
     }
 
-    /// The storage of a node failed: its process ends, as in production. A supervisor restarts it.
+    /// Ends the process of a node whose storage has failed, as in production. Schedules a restart,
+    /// as a supervisor would.
     pub(crate) fn storage_failed(&mut self, at: usize, error: &str) -> Result<(), Violation> {
         if self.nodes[at].tree_stops {
             self.counts[FaultKind::CrashInTree] += 1;
@@ -320,14 +323,14 @@ impl World {
         Ok(())
     }
 
-    /// Has the event queue wake a node for its next timer.
+    /// Schedules a wake-up for a node's next timer.
     pub(crate) fn arrange_wake(&mut self, at: usize) {
         let now = self.now;
         let node = &mut self.nodes[at];
         let Some(process) = &mut node.process else { return };
         let Some(due) = process.timers.next() else { return };
         let when = node.clock.when(due).max(now + 1);
-        // One that comes earlier looks again.
+        // If an earlier wake-up is already scheduled, it will check the timers again.
         if process.wakes_at.is_none_or(|at| at > when) {
             process.wakes_at = Some(when);
             let what = Scheduled::Wakes { node: node.id.0, incarnation: node.incarnation };
@@ -335,7 +338,8 @@ impl World {
         }
     }
 
-    /// `LEASE-1`: while an earlier leader may read alone, no replica begins to lead a later term.
+    /// Checks `LEASE-1`: no replica becomes leader of a later term while an earlier leader still
+    /// holds a lease for local reads.
     fn on_new_leader(&mut self, at: usize) -> Result<(), Violation> {
         let term_of = |at: usize| self.nodes[at].group().map(ringleader_core::group::Group::term);
         let Some(term) = term_of(at) else { return Ok(()) };
@@ -357,7 +361,7 @@ impl World {
         Ok(())
     }
 
-    /// Adds a step to the story.
+    /// Adds a step to the trace, if the run is being recorded.
     pub(crate) fn record_step(&mut self, at: usize, what: impl FnOnce() -> String) {
         if let Some(recorder) = &mut self.recorder {
             recorder.step(self.nodes[at].id.0, None, what(), false);
@@ -371,7 +375,7 @@ impl World {
     }
 }
 
-/// A replica in a few words.
+/// Describes a replica in a few words.
 pub(crate) fn describe(id: ReplicaId, process: Option<&Process>) -> String {
     let Some(process) = process else { return format!("node {} is down", id.0) };
     let status = process.replica.status();

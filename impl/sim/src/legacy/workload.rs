@@ -34,23 +34,24 @@ pub(crate) struct Workload {
     table: TableName,
     /// The key attributes of each item.
     keys: Vec<Item>,
-    /// The reads of each item, those that may be old first.
+    /// The two read queries for each item: first the eventually consistent read, then the strong
+    /// read.
     reads: Vec<[Command; 2]>,
 }
 
 /// A decoded answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Response {
-    /// It is done.
+    /// The write succeeded.
     Done,
     /// The item has this value, or is absent.
     Value(Option<i64>),
-    /// The condition does not hold; this is what is there.
+    /// The write's condition failed. The field is the item's current value, if it exists.
     Refused(Option<i64>),
 }
 
 impl Workload {
-    /// The workload for this many items.
+    /// Creates the workload for `keys` items.
     pub(crate) fn new(keys: u8) -> Self {
         let table = TableName::new("items").expect("a good name");
         let keys: Vec<Item> = (0..keys).map(key_of).collect();
@@ -117,7 +118,7 @@ impl Workload {
         }))
     }
 
-    /// What the answer to a command says.
+    /// Decodes the answer to a command.
     pub(crate) fn of_write(answer: &Command) -> Response {
         let result = decoded::<CommandAnswer>(answer, ANSWER_LENGTH_MAX);
         let CommandAnswer::Applied(answer) = result else { panic!("ANSWER: {result:?}") };
@@ -136,13 +137,13 @@ impl Workload {
         }
     }
 
-    /// What the answer to a query says.
+    /// Decodes the answer to a query.
     pub(crate) fn of_read(answer: &Command) -> Response {
         let result = decoded::<ReadAnswer>(answer, ANSWER_LENGTH_MAX);
         let ReadAnswer::Found(found) = result else { panic!("ANSWER: {result:?}") };
         match *found {
             Found::Item { ref item, .. } => Response::Value(item.as_ref().map(value_of)),
-            // The node that was asked has not applied that there is a table.
+            // The node has not yet applied the creation of the table.
             Found::Refused(Refusal::TableNotFound(_)) => Response::Value(None),
             Found::Table(_)
             | Found::Tables { .. }
@@ -171,7 +172,7 @@ fn key_of(key: u8) -> Item {
     item
 }
 
-/// A number that clients here write.
+/// Converts a number that a client wrote back to an integer.
 fn whole(number: &Number) -> Option<i64> {
     let (is_negative, exponent, mantissa) = number.parts();
     let unit = 10_i64.checked_pow(u32::try_from(exponent).ok()?)?;

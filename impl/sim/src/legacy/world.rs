@@ -1,8 +1,9 @@
 //! One run: nodes, network and clients on one event queue and one thread.
 //!
-//! It has three phases. In *Faults* the planned faults are injected while clients work. In *Quorum* a
-//! majority of the nodes is healed and the others are not, and clients must be served within a bound. In
-//! *Scan* every item is read. The reads, the client history and the replicas' data must then agree.
+//! A run has three phases. In *Faults*, the planned faults are injected while clients work. In
+//! *Quorum*, only a majority of the nodes is healed, and clients must be served within a time
+//! limit. In *Scan*, every item is read. The reads, the client history and the replicas' data must
+//! then agree.
 
 use super::client::{self, Client, Ended, History, Next, REQUEST_TIMEOUT, named_by, request_id};
 use super::events::{Scheduled, Slots};
@@ -30,17 +31,17 @@ const EVENTS_MAX: u64 = 500_000;
 /// The additional events allowed per operation.
 const EVENTS_PER_OPERATION_MAX: u64 = 500;
 
-/// After the heal, clients are served within so many election timeouts: a leader that is cut off
-/// notices, clients time out once or twice, and a few elections may fail.
+/// The time within which clients must be served after healing. It allows for an isolated leader to
+/// notice, for clients to time out once or twice, and for a few elections to fail.
 const HEALED_MAX: u64 = 50 * ELECTION_TIMEOUT;
 
-/// How often the phases are looked at.
+/// How often the run checks whether the current phase is over.
 const POLL_INTERVAL: u64 = 50 * MS;
 
-/// Operations of each client in the phase in which they must succeed.
+/// The number of operations per client in the *Quorum* phase, where they must succeed.
 const HEALED_OPERATIONS: u64 = 3;
 
-/// Whole logs are compared after so many events.
+/// The number of events between comparisons of the nodes' whole logs.
 const GROUP_CHECK_EVERY: u64 = 8_192;
 
 /// The client id under which the table is created.
@@ -48,16 +49,17 @@ pub(crate) const MAKER: u8 = 255;
 /// The client id of transfers and membership changes.
 pub(crate) const OPERATOR: u8 = 254;
 
-/// What a run is doing.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Faults,
-    /// A quorum is healed; operations since this record must succeed.
+    /// A quorum has been healed. All operations from history record `first` on must succeed.
     Quorum {
         first: usize,
         deadline: u64,
     },
-    /// The same, for the reads of all items.
+    /// Clients read all items. As in `Quorum`, all operations from history record `first` on must
+    /// succeed.
     Scan {
         first: usize,
         deadline: u64,
@@ -65,7 +67,7 @@ pub(crate) enum Phase {
     /// Clients send no more requests.
     Settling {
         until: u64,
-        /// What all nodes together had applied when it began.
+        /// The total number of entries that the nodes had applied when this phase began.
         applied: u64,
     },
     Over,
@@ -90,9 +92,9 @@ pub(crate) struct World {
     pub(crate) operator: Operator,
     /// How often a log was trimmed.
     pub(crate) trims: u64,
-    /// How often entries that a candidate pulled arrived.
+    /// How often a candidate received entries that it had pulled.
     pulls: u64,
-    /// Whether there is a table.
+    /// Whether the table has been created.
     table_made: bool,
     asked_by_us: u32,
     pub(crate) digest: Digest,
@@ -190,7 +192,7 @@ impl World {
                 self.digest.add(2 << 8 | u64::from(node));
                 let (at, now) = (usize::from(node), self.now);
                 if let Some(process) = self.process_of(at, incarnation) {
-                    // An earlier wake has taken its place if it is not the one that is due.
+                    // Ignore this wake-up if an earlier one has replaced it.
                     if process.wakes_at == Some(now) {
                         process.wakes_at = None;
                         return self.turn(at);
@@ -242,7 +244,8 @@ impl World {
         }
     }
 
-    /// Whether a node that is down comes back: after the heal, only those of the quorum do.
+    /// Returns whether a node that is down should restart. After healing, only the nodes of the
+    /// quorum restart.
     fn is_wanted(&self, at: usize) -> bool {
         self.phase == Phase::Faults || self.reachable.iter().any(|&it| usize::from(it) == at)
     }
@@ -275,7 +278,7 @@ impl World {
         Ok(())
     }
 
-    /// Has a client begin or try again when it wants to.
+    /// Schedules a client's next operation, if it has one to start.
     fn arrange_client(&mut self, at: usize) {
         let client = &self.clients[at];
         if let Next::Asks(when) = client.next(self.now) {
@@ -319,7 +322,7 @@ impl World {
         self.turn(at)
     }
 
-    /// Sends an answer on its way.
+    /// Schedules the delivery of an answer to a client.
     pub(crate) fn answer(&mut self, client: u8, attempt: u32, outcome: Outcome) {
         let slot = self.answers.put((client, attempt, outcome));
         let delay = 30 + self.random.below(300);
@@ -406,7 +409,8 @@ impl World {
                 Ok(())
             }
             Phase::Settling { until, applied } if self.now >= until => {
-                // Who gets one entry at a time needs long for a long log.
+                // Keep waiting while a node is still catching up. A node that gets one entry at a
+                // time needs a long time for a long log.
                 let catches_up = self.somebody_lags() && self.applied() > applied;
                 self.phase = if catches_up { self.settling() } else { Phase::Over };
                 Ok(())
@@ -426,7 +430,7 @@ impl World {
         processes.map(|process| process.progress().0).sum()
     }
 
-    /// Whether a healed node has not applied all that it holds.
+    /// Returns whether a healed node has entries that it has not yet applied.
     fn somebody_lags(&self) -> bool {
         let healed = self.nodes.iter().filter(|node| self.reachable.contains(&node.id.0));
         healed.filter_map(|node| node.process.as_ref()).any(|process| !process.progress().1)
@@ -439,7 +443,8 @@ impl World {
     /// Asks the leader to create the table, which may exist already.
     fn make_table(&mut self) -> Result<(), Violation> {
         if self.now > HEALED_MAX && self.phase == Phase::Faults {
-            // Faults that come before the table can keep it from being made: then without them.
+            // Early faults can prevent the creation of the table. In that case, end the faults and
+            // try again.
             self.clients.iter_mut().for_each(Client::forget_plans);
             self.heal()?;
         }
@@ -448,7 +453,7 @@ impl World {
         self.ask_node(at, MAKER, |id| Event::Write { id, command })
     }
 
-    /// Gives a node a request that comes from no client.
+    /// Passes a request from the simulation itself, not from a client, to a node.
     pub(crate) fn ask_node(
         &mut self,
         at: usize,
@@ -462,7 +467,7 @@ impl World {
         self.turn(at)
     }
 
-    /// The running node that leads the latest term.
+    /// Returns the running leader with the highest term.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leads = |node: &&Node| node.group().is_some_and(Group::is_leader);
         let term = |node: &&Node| node.group().map(Group::term);
@@ -470,7 +475,8 @@ impl World {
         Some(usize::from(leader.id.0))
     }
 
-    /// Faults end for a majority of the nodes, and go on for ever for the others.
+    /// Ends the faults for a majority of the nodes. The other nodes stay cut off for the rest of
+    /// the run.
     fn heal(&mut self) -> Result<(), Violation> {
         self.oracle.check_group(&self.nodes)?;
         self.withdraw_changes();
@@ -540,13 +546,13 @@ impl World {
         }
     }
 
-    /// A reply of a node's replica, on its way to its client.
+    /// Sends a replica's reply to the client that made the request.
     pub(crate) fn reply(&mut self, id: RequestId, outcome: Outcome) {
         let (client, attempt) = named_by(id);
         self.answer(client, attempt, outcome);
     }
 
-    /// The run's counters and verdict.
+    /// Returns the run's counters and verdict.
     pub(crate) fn report(&self, violation: Option<Violation>) -> Report {
         let ended = |wanted: Ended| {
             self.history.records.iter().filter(|it| it.ended == wanted).count() as u64

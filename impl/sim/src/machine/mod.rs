@@ -1,11 +1,13 @@
-//! Any machine in the simulator: on its network, clocks and event queue, with the real interpreter,
-//! encoding and write-ahead log on a simulated disk. `docs/guide/state-machines.md` has an example.
+//! Runs any protocol state machine in the simulator. The network, clocks, event queue and disks are
+//! simulated. The interpreter, the encoding and the write-ahead log are the real ones.
+//! `docs/guide/state-machines.md` has an example.
 //!
-//! A [`Scenario`] says who there is, what clients ask and what must hold. [`run`] makes one run of a
-//! seed, [`explain`] makes a failing one short. `schedule` is what will happen, `node` a process with
-//! its disk, `world` the run.
+//! A [`Scenario`] defines the nodes, the client requests and the properties that must hold. [`run`]
+//! runs one seed, and [`explain`] shrinks a failing run. Internally, `schedule` draws the requests
+//! and faults, `node` is a process with its disk, and `world` executes the run.
 //!
-//! Not done: disks that fail or are damaged, and a last phase that demands progress.
+//! This simulation does not cover failing or damaged disks, and has no final phase that checks for
+//! progress.
 
 mod node;
 mod schedule;
@@ -21,20 +23,21 @@ use ringleader_replica::interpreter::Runnable;
 use ringleader_trace::Trace;
 use std::fmt::Debug;
 
-/// What the simulator has to know about a protocol. Each run works on a clone, which may remember
-/// what clients have seen; no crash touches it.
+/// Describes a protocol to the simulator. Each run works on its own clone of the scenario. The
+/// clone may record what clients have seen, and crashes do not affect it.
 pub trait Scenario: Clone {
     /// The machine of every node.
     type Machine: Runnable
         + Machine<Message: Debug, Request: Debug, Answer: Debug, Timer: Debug, Told: Debug>;
 
-    /// How large a run is, and what goes wrong in it.
+    /// Returns the size of a run and the faults in it.
     fn settings(&self) -> Settings;
 
-    /// The configuration of a node.
+    /// Returns the configuration of a node.
     fn config(&self, node: ReplicaId) -> <Self::Machine as Machine>::Config;
 
-    /// What a client asks of this node now, if anything. `id` is unique in the run.
+    /// Returns the request that a client sends to this node now, if any. `id` is unique within the
+    /// run.
     fn request(
         &mut self,
         node: ReplicaId,
@@ -42,7 +45,8 @@ pub trait Scenario: Clone {
         random: &mut Random,
     ) -> Option<<Self::Machine as Machine>::Request>;
 
-    /// A request has ended. Those that were open in a crash never do.
+    /// Receives the answer to a request. A request that was pending when its node crashed is never
+    /// answered.
     fn answered(&mut self, _id: RequestId, _answer: <Self::Machine as Machine>::Answer) {}
 
     /// Handles a host request. The response arrives after the disk's latency, in order, unless the
@@ -55,43 +59,45 @@ pub trait Scenario: Clone {
         None
     }
 
-    /// Looks at all nodes that are up, paused ones too, after every event.
+    /// Checks the properties after every event. `nodes` contains all nodes that are up, including
+    /// paused nodes.
     ///
     /// # Errors
-    /// The name of a property that does not hold.
+    /// Returns the name of a property that does not hold.
     fn check(&self, nodes: &[Seen<'_, Self::Machine>]) -> Result<(), &'static str>;
 
-    /// What a node believes, for diagrams.
+    /// Describes a node's state, for diagrams.
     fn describe(&self, _node: &Seen<'_, Self::Machine>) -> Option<String> {
         None
     }
 }
 
-/// A node that is up.
+/// A view of a node that is up.
 #[derive(Debug)]
 pub struct Seen<'a, M> {
-    /// Which one.
+    /// The node's id.
     pub id: ReplicaId,
     /// Its machine.
     pub machine: &'a M,
-    /// What its clock shows. Each start begins at 0; rates are off by up to a tenth, and change.
+    /// The time on the node's clock. The clock restarts at 0 whenever the node starts. Its rate is
+    /// off by up to 10 %, and changes during the run.
     pub now: Tick,
 }
 
-/// How large a run is, and what goes wrong in it. Times are microseconds.
+/// The size of a run, and the faults in it. Times are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// How many nodes there are: 1 to 8.
     pub nodes: u8,
     /// How long a run is. Requests and faults come at random times within it.
     pub span: u64,
-    /// How often [`Scenario::request`] is due, each time at a random node.
+    /// How often [`Scenario::request`] is called, each time for a random node.
     pub requests: u32,
     /// The number of network partitions, some of them one-way.
     pub cuts: u32,
     /// How often a process is paused while its clock runs on.
     pub pauses: u32,
-    /// How often a node loses power, and any part of what it has not synced.
+    /// How often a node loses power. The node then loses a random part of its unsynced writes.
     pub crashes: u32,
     /// How long a network partition, a pause or a power loss lasts.
     pub outage: Latency,
@@ -102,7 +108,7 @@ pub struct Settings {
 }
 
 impl Default for Settings {
-    /// Three nodes for five seconds, with some of every fault.
+    /// Returns settings for three nodes and five seconds, with every kind of fault enabled.
     fn default() -> Self {
         let delay = Latency { least: 100, jitter: 10 * MS };
         Self {
@@ -125,16 +131,17 @@ impl Default for Settings {
     }
 }
 
-/// How a run went.
+/// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome<S> {
-    /// What ended it early: a property of the scenario, or a machine that halted.
+    /// The violation that ended the run early, if any. It is either a failed property of the
+    /// scenario or a machine that halted.
     pub violation: Option<Violation>,
-    /// The scenario at the end, with whatever it remembered.
+    /// The scenario at the end of the run, with whatever it has recorded.
     pub scenario: S,
     /// How often each kind of fault happened.
     pub faults: FaultCounts,
-    /// Of all steps and their times: equal for equal runs.
+    /// A digest of all steps and their times. Identical runs have the same digest.
     pub digest: u64,
     /// The last steps, for [`ringleader_trace::diagram`].
     pub trace: Trace,
@@ -143,7 +150,7 @@ pub struct Outcome<S> {
 /// Runs a seed, deterministically.
 ///
 /// # Panics
-/// When the settings have no nodes, or more than 8.
+/// Panics if the settings have no nodes, or more than 8.
 pub fn run<S: Scenario>(scenario: &S, seed: u64) -> Outcome<S> {
     world::run(scenario, seed, &schedule::draw(seed, &scenario.settings()))
 }
@@ -152,7 +159,7 @@ pub fn run<S: Scenario>(scenario: &S, seed: u64) -> Outcome<S> {
 /// property.
 ///
 /// # Panics
-/// As [`run`].
+/// Panics in the same cases as [`run`].
 pub fn explain<S: Scenario>(scenario: &S, seed: u64) -> Option<Trace> {
     let mut plan = schedule::draw(seed, &scenario.settings());
     let Outcome { violation, mut trace, .. } = world::run(scenario, seed, &plan);

@@ -1,4 +1,5 @@
-//! One node: a simulated disk, and a process with the real interpreter and log on it.
+//! A simulated node. It has a simulated disk, and a process that runs the real interpreter and log
+//! on that disk.
 
 use super::{Seen, schedule};
 use crate::clock::Clock;
@@ -15,32 +16,34 @@ use ringleader_wire::limits::MACHINE_VALUE_LENGTH_MAX;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Holds the longest write, and is short enough that runs go from one segment to the next.
+/// The length of a log segment. It fits the longest write, but is short enough that a run fills
+/// more than one segment.
 const SEGMENT_LENGTH: u64 = 2 * MACHINE_VALUE_LENGTH_MAX as u64;
 
-/// What outlives a crash.
+/// The state of a node that survives a crash.
 pub(super) struct Node<M: Runnable> {
     id: ReplicaId,
     disk: SimulatedDisk,
     pub(super) random: Random,
-    /// How often it has crashed: what was meant for one process does not reach the next.
+    /// The number of crashes so far. Events carry this number, so that an event for one process
+    /// does not reach its successor.
     pub(super) incarnation: u32,
     pub(super) process: Option<Process<M>>,
 }
 
-/// What does not.
+/// The state of a node that is lost in a crash.
 pub(super) struct Process<M: Runnable> {
     pub(super) interpreter: Interpreter<M>,
     pub(super) clock: Clock,
     wal: Wal,
     /// The WAL batch in flight.
     in_flight: Vec<LogRecord>,
-    /// The next group.
+    /// The records that will form the next WAL batch.
     pub(super) queued: Vec<LogRecord>,
     pub(super) paused_until: u64,
-    /// Host responses that the machine has yet to get.
+    /// Host responses that have not yet been delivered to the machine.
     pub(super) told: VecDeque<M::Told>,
-    /// When it looks at its timers next.
+    /// The time of the next scheduled check of the process's timers.
     pub(super) wakes_at: Option<u64>,
 }
 
@@ -55,7 +58,7 @@ impl<M: Runnable> Node<M> {
         Some(Seen { id: self.id, machine: interpreter.machine(), now: clock.read(now) })
     }
 
-    /// Starts a process on what the disk holds.
+    /// Starts a process that recovers from the node's disk.
     pub(super) fn start(&mut self, config: &M::Config, now: u64) -> Result<(), Violation> {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let options = Options { owner: self.id.0.into(), segment_length: SEGMENT_LENGTH };
@@ -77,7 +80,8 @@ impl<M: Runnable> Node<M> {
         Ok(())
     }
 
-    /// Loses power before the batch in flight is written, before it is synced, or just after.
+    /// Cuts the node's power. The batch in flight may be unwritten, written but not synced, or just
+    /// synced.
     pub(super) fn crash(&mut self, counts: &mut FaultCounts) {
         let Some(mut process) = self.process.take() else { return };
         self.incarnation += 1;
@@ -94,7 +98,8 @@ impl<M: Runnable> Node<M> {
 }
 
 impl<M: Runnable> Process<M> {
-    /// Starts writing the next batch. False if there is none, or one is in flight.
+    /// Starts writing the next batch. Returns false if there is nothing to write, or if a batch is
+    /// already in flight.
     pub(super) fn begin_write(&mut self) -> bool {
         let begins = self.in_flight.is_empty() && !self.queued.is_empty();
         if begins {
@@ -103,14 +108,15 @@ impl<M: Runnable> Process<M> {
         begins
     }
 
-    /// Makes the batch in flight durable and returns its last I/O.
+    /// Makes the batch in flight durable, and returns the number of its last I/O.
     pub(super) fn end_write(&mut self) -> IoNumber {
         let written = write_group(&mut self.wal, STREAM, &std::mem::take(&mut self.in_flight));
         written.expect("this disk fails only in a crash").io
     }
 
-    /// When it has to wake for a timer, if that is earlier than it was going to. Never now: time
-    /// passes also under a timer that is armed again and again without delay.
+    /// Returns the time at which the process must wake for its next timer, if that is earlier than
+    /// the wake-up already scheduled. The time is always after `now`, so that time advances even if
+    /// a timer is repeatedly armed with no delay.
     pub(super) fn wake_earlier(&mut self, now: u64, end: u64) -> Option<u64> {
         let due = self.interpreter.next_timer().filter(|&due| due <= self.clock.read(end))?;
         let at = self.clock.when(due).max(now + 1);

@@ -1,14 +1,16 @@
-//! The requests and faults of a run, drawn before it begins, so that each can be taken out alone.
+//! The requests and faults of a run. They are drawn before the run begins, so that shrinking can
+//! remove each one separately.
 
 use super::Settings;
 use crate::clock::{RATE_MAX, RATE_MIN};
 use crate::random::Random;
 use ringleader_core::ids::{ReplicaId, RequestId};
 
-/// One side of a network partition is a byte of node bits.
+/// The maximum number of nodes. One side of a network partition is stored as a byte with one bit
+/// per node.
 const NODES_MAX: u8 = 8;
 
-/// Something that is done to a node.
+/// A request or fault that is scheduled for a node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Planned {
     pub(super) at: u64,
@@ -16,7 +18,7 @@ pub(super) struct Planned {
     pub(super) act: Act,
 }
 
-/// What is done, and for how long.
+/// The kind of a scheduled request or fault. `span` is the duration of a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Act {
     Request(RequestId),
@@ -29,19 +31,19 @@ pub(super) enum Act {
 /// Which links of a node are cut.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cut {
-    /// It and the nodes whose bits are set reach only each other.
+    /// The node and the nodes whose bits are set in `with` can reach only each other.
     Apart { with: u8 },
-    /// One node does not hear it.
+    /// The node's messages do not reach the node `to`.
     OneWay { to: ReplicaId },
 }
 
-/// The rate of a clock. Leases break at the extremes.
+/// Draws the rate of a clock. It favors the extremes, because that is where lease bugs show.
 pub(super) fn rate(random: &mut Random) -> u64 {
     let between = random.between(RATE_MIN, RATE_MAX);
     random.pick(&[RATE_MIN, between, RATE_MAX])
 }
 
-/// The schedule of a seed, by time.
+/// Draws the schedule for a seed, in chronological order.
 pub(super) fn draw(seed: u64, settings: &Settings) -> Vec<Planned> {
     let Settings { nodes, outage, .. } = *settings;
     assert!((1..=NODES_MAX).contains(&nodes), "{nodes} nodes, and there may be 1 to {NODES_MAX}");

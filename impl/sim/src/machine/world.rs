@@ -1,4 +1,5 @@
-//! One run: takes the next event, lets it happen to its node, carries out what follows, and checks.
+//! Executes one run. The loop takes the next event, delivers it to its node, carries out the
+//! resulting effects, and checks the properties.
 
 use super::node::Node;
 use super::schedule::{Act, Cut, Planned};
@@ -20,28 +21,31 @@ use ringleader_wire::machine::decode_message;
 use std::collections::VecDeque;
 use std::hash::Hasher;
 
-/// Steps of a diagram: about two screens.
+/// The maximum number of steps in a diagram, which is about two screens.
 const TRACE_STEPS_MAX: usize = 30;
 
-/// Events of one run. Machines whose messages multiply would otherwise fill the memory.
+/// The maximum number of events in one run. Without a limit, a machine whose messages multiply
+/// would fill the memory.
 const EVENTS_MAX: u32 = 2_000_000;
 
-/// Requests draw from the parts of the seed from this one on; nodes and network have those below.
+/// The first random stream (the `part` of `Random::fork`) that requests use. The nodes and the
+/// network use the streams below it.
 const FIRST_REQUEST_PART: u64 = 100;
 
-/// What happens to a node.
+/// An event at a node.
 enum Event {
     Starts,
     Planned(Act),
     Heals(Cut),
-    /// Something for its process: for that of one incarnation, or whichever runs then.
+    /// Work for the node's process. If `incarnation` is set, only that incarnation gets the work.
+    /// Otherwise, it goes to whichever process is running.
     Due {
         incarnation: Option<u32>,
         work: Work,
     },
 }
 
-/// What a process has to run for.
+/// The kinds of work that a process handles.
 enum Work {
     Request(RequestId),
     Receive { from: ReplicaId, message: Command },
@@ -54,14 +58,14 @@ struct World<S: Scenario> {
     scenario: S,
     settings: Settings,
     seed: u64,
-    /// True time, which no node knows.
+    /// The true time. Nodes see only their own clocks.
     now: u64,
     queue: Queue<(ReplicaId, Event)>,
     network: Network,
     nodes: Vec<Node<S::Machine>>,
     faults: FaultCounts,
     digest: Digest,
-    /// The last ones. Invariant: at most `TRACE_STEPS_MAX`.
+    /// The most recent steps. There are never more than `TRACE_STEPS_MAX`.
     steps: VecDeque<Step>,
 }
 
@@ -124,8 +128,9 @@ impl<S: Scenario> World<S> {
         Err(Violation::new("a run ends", format!("{EVENTS_MAX} events in {} us", self.now)))
     }
 
-    /// What is drawn at a moment does not depend on how much was drawn before it. Otherwise taking one
-    /// request out of a schedule would change the fate of every later message.
+    /// Advances the time, and reseeds the generators from the new time. The numbers drawn at one
+    /// moment then do not depend on how many were drawn earlier. Otherwise, removing one request
+    /// from a schedule would change what happens to every later message.
     fn advance(&mut self, now: u64) {
         if now > self.now {
             self.now = now;
@@ -182,7 +187,7 @@ impl<S: Scenario> World<S> {
         self.record(id, None, &format!("{} to {others:?}", if begins { "cut" } else { "healed" }));
     }
 
-    /// Turns work into an input, if its process runs.
+    /// Converts work to an input and steps the machine, if the intended process is running.
     fn work(
         &mut self,
         id: ReplicaId,
@@ -269,7 +274,8 @@ impl<S: Scenario> World<S> {
         Ok(())
     }
 
-    /// Arranges what a process waits for: its disk and its timers. One that has halted ends the run.
+    /// Schedules a process's next disk completion and timer. If the machine has halted, ends the
+    /// run with a violation.
     fn arrange_next(&mut self, id: ReplicaId) -> Result<(), Violation> {
         let node = &mut self.nodes[usize::from(id.0)];
         let Some(process) = &mut node.process else { return Ok(()) };
@@ -287,7 +293,7 @@ impl<S: Scenario> World<S> {
         Ok(())
     }
 
-    /// The sender of an input, if it has one, and its content.
+    /// Returns the sender of an input, if it has one, and a description of its content.
     fn words(input: &Input<S::Machine>) -> (Option<u8>, String) {
         match input {
             Input::Timer(timer) => (None, format!("timer {timer:?}")),

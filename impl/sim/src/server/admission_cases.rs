@@ -8,7 +8,8 @@ use super::world::sleep_ms;
 fn a_node_that_sends_but_cannot_be_reached_holds_no_budget() {
     let script = |mut case: Case| async move {
         case.world.network.cut(&[(0, 1), (2, 1)], true);
-        // A server that starts waits until each peer has acknowledged it, or has failed.
+        // Restart the other two nodes. A starting admission server waits until each peer has either
+        // acknowledged it or been declared failed.
         for machine in [0, 2] {
             assert!(case.machines[machine].end(Ending::Kill, 10, Sequel::Restart));
             sleep_ms(3_000).await;

@@ -1,4 +1,5 @@
-//! Scripts for what seeds do not reach or cannot judge: gaps, expiry, and jobs that resume.
+//! Scripted tests of backups, for cases that random seeds do not reach or cannot check: gaps,
+//! expiry, and jobs that resume.
 
 use super::bucket::{ARCHIVE, EXPORTS};
 use super::connection::Connections;
@@ -23,7 +24,7 @@ fn run<F: Future<Output = ()> + 'static>(backlog_bytes: u64, script: fn(Case) ->
     });
 }
 
-/// The same on five nodes, with tables that split.
+/// Runs a script on five nodes with an archive, and with tables that split.
 fn run_on_five<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
     run_with(&[Role::Joiner; 2], script, |setup| {
         (setup.backlog_bytes, setup.home_groups) = (Some(AMPLE_BACKLOG_BYTES), 1);
@@ -41,14 +42,14 @@ impl Case {
         self.call("UpdateContinuousBackups", &request).await;
     }
 
-    /// The point-in-time recovery of `small`.
+    /// Returns the description of point-in-time recovery for the table `small`.
     async fn recovery(&mut self) -> Value {
         let mut body =
             self.call("DescribeContinuousBackups", &json!({ "TableName": "small" })).await;
         body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"].take()
     }
 
-    /// Waits until a table is open. It must have exactly these items.
+    /// Waits until a table is open, and asserts that it contains exactly `items`.
     async fn assert_holds(&mut self, table: &str, items: Range<usize>) {
         assert_eq!(self.scan(table, None).await, items.collect());
     }
@@ -83,7 +84,8 @@ impl Case {
         self.world.objects.list(&format!("{ARCHIVE}/{folder}"))
     }
 
-    /// Kills the coordinator when a job has loaded half of its 12 items. The next one must not begin again.
+    /// Starts a job, and kills the coordinator when the job has loaded half of its 12 items. The
+    /// next coordinator must resume the job, not start it again.
     async fn interrupt(&mut self, operation: &'static str, request: &Value, table: &str) {
         let (world, coordinator) = (self.world.clone(), self.coordinator());
         let loads = || world.record.counts().get("entry: load").copied().unwrap_or(0);
@@ -138,7 +140,7 @@ fn expired_files_and_system_backups_are_deleted() {
         case.enable_recovery("small", 2).await;
         let (old, first) = (case.files("series"), case.recovery().await);
         case.put("small", 2..4).await;
-        // With files so small, these rounds complete a new copy.
+        // The archive files are so small that these rounds complete a new copy of the table.
         case.recovery().await;
         case.skip_days(33).await;
         case.put("small", 4..6).await;
@@ -256,7 +258,8 @@ fn the_journals_of_a_lost_ledger_can_be_replaced_and_closed() {
     });
 }
 
-/// The outage begins later in each attempt, so it meets every step between the request and the table's first round.
+/// The outage begins later in each attempt, so that it hits every step between the request and the
+/// table's first round.
 #[test]
 fn a_confirmed_backup_outlasts_an_outage_and_the_deletion_of_its_table() {
     run(AMPLE_BACKLOG_BYTES, |mut case| async move {

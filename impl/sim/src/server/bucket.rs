@@ -1,4 +1,5 @@
-//! The object store that all nodes share: it holds the archive, and the bucket of exports and imports.
+//! The simulated object store that all nodes share. It has one bucket for the archive, and one for
+//! exports and imports.
 
 use super::encryption::has_same_content;
 use super::plan::Fault;
@@ -16,11 +17,12 @@ use std::rc::Rc;
 pub(super) const ARCHIVE: &str = "archive";
 pub(super) const EXPORTS: &str = "exports";
 
-/// The events of the store's wrong answers.
+/// The names of the events that count the store's wrong answers.
 const EMPTY_REPLY: &str = "bucket: an empty reply";
 const SHORT_LISTING: &str = "bucket: a short listing";
 
-/// The longest delay of a request or an answer while the store is slow, and that of a put which lands late.
+/// The longest delay of a request or a response while the store is slow. `LATE_MS_MAX` is the
+/// longest delay of a put that takes effect late.
 const SLOW_MS_MAX: u64 = 700;
 const LATE_MS_MAX: u64 = 5_000;
 
@@ -28,15 +30,17 @@ pub(super) struct ObjectStore {
     record: Rc<Record>,
     random: RefCell<Random>,
     usual_ms: u64,
-    /// By `BUCKET/NAME`.
+    /// The objects, keyed by `BUCKET/NAME`.
     objects: RefCell<BTreeMap<String, Bytes>>,
-    /// The puts that are under way, and when each lands. They outlive their process.
+    /// The puts in flight, each with the time at which it takes effect. A put takes effect even if
+    /// the process that sent it has died.
     puts: RefCell<Vec<(u64, String, Bytes)>>,
-    /// Each fault so far, and when it ends.
+    /// Every fault injected so far, with the time at which it ends.
     faults: RefCell<Vec<(Fault, u64)>>,
-    /// How many percent of the requests steady mishaps refuse, and until when.
+    /// The percentage of requests that steady failpoints refuse, and the time until which they do.
     refusals: Cell<Option<(u64, u64)>>,
-    /// A part of the names of the objects that may not be read, and the code of the refusal.
+    /// A substring of the names of the objects that may not be read, and the error code for such a
+    /// read.
     denied: Cell<Option<(&'static str, &'static str)>>,
 }
 
@@ -73,13 +77,13 @@ impl ObjectStore {
         self.faults.borrow_mut().push((fault, self.record.now_ms() + duration_ms));
     }
 
-    /// Whether a fault has struck the store at or after a virtual time.
+    /// Returns whether the store has had any fault at or after the virtual time `at_ms`.
     pub(super) fn has_had_fault_since(&self, at_ms: u64) -> bool {
         self.faults.borrow().iter().any(|it| it.1 >= at_ms)
             || self.refusals.get().is_some_and(|it| it.1 >= at_ms)
     }
 
-    /// Returns a store without faults that has the present objects of this one.
+    /// Returns a copy of the store with its current objects and no faults.
     pub(super) fn frozen(&self) -> Rc<Self> {
         let copy = Self::new(Rc::clone(&self.record), Random::new(0), 0);
         copy.objects.replace(self.objects.borrow().clone());
@@ -97,7 +101,7 @@ impl ObjectStore {
         self.objects.borrow().get(name).cloned()
     }
 
-    /// Takes the objects away whose names begin with a text, and returns them.
+    /// Removes and returns the objects whose names begin with `prefix`.
     #[cfg(test)]
     pub(super) fn take(&self, prefix: &str) -> Vec<(String, Bytes)> {
         self.objects.borrow_mut().extract_if(.., |name, _| name.starts_with(prefix)).collect()
@@ -108,20 +112,21 @@ impl ObjectStore {
         self.objects.borrow_mut().extend(objects);
     }
 
-    /// Has the store refuse to read the objects whose names contain a text, with this code of S3.
+    /// Makes the store refuse reads of objects whose names contain `part`, with the S3 error
+    /// `code`.
     #[cfg(test)]
     pub(super) fn deny_reading(&self, part: &'static str, code: &'static str) {
         self.denied.set(Some((part, code)));
     }
 
-    /// The names that begin with a text, and the sizes of their objects.
+    /// Returns the names and sizes of the objects whose names begin with `prefix`.
     pub(super) fn list(&self, prefix: &str) -> Vec<(String, u64)> {
         let objects = self.objects.borrow();
         let found = objects.range(prefix.to_owned()..).take_while(|it| it.0.starts_with(prefix));
         found.map(|(name, content)| (name.clone(), content.len() as u64)).collect()
     }
 
-    /// The same as a node gets it, which a fault may cut short.
+    /// Lists objects for a node. Unlike with `list`, a fault may truncate the result.
     fn list_for_a_node(&self, prefix: &str) -> Vec<(String, u64)> {
         let mut names = self.list(prefix);
         if !names.is_empty() && self.is_struck(Fault::ShortListings, 50) {
@@ -135,7 +140,8 @@ impl ObjectStore {
         self.faults.borrow().iter().any(|it| it.0 == fault && self.record.now_ms() < it.1)
     }
 
-    /// Whether a fault that strikes a share of the requests strikes this one.
+    /// Decides at random whether `fault`, which hits `percent` of the requests while it is active,
+    /// hits this request.
     fn is_struck(&self, fault: Fault, percent: u64) -> bool {
         self.suffers(fault) && self.random.borrow_mut().below(100) < percent
     }
@@ -152,7 +158,8 @@ impl ObjectStore {
         self.random.borrow_mut().between(0, most_ms)
     }
 
-    /// A put can land at any later time, so all puts of one file of the archive must have the same content.
+    /// Applies the puts that are due. A put can take effect arbitrarily late, so this also checks
+    /// that all puts of one archive file have the same content.
     fn land_puts(&self) {
         let now_ms = self.record.now_ms();
         for (_, name, content) in self.puts.borrow_mut().extract_if(.., |it| it.0 <= now_ms) {
@@ -188,7 +195,8 @@ impl ObjectStore {
 }
 
 impl View {
-    /// Any request but a put. `serve` gets the name with its bucket.
+    /// Serves any request other than a put, with delays and faults. `serve` gets the object's name
+    /// with the bucket's prefix.
     fn request<T: 'static>(
         &self,
         name: &str,

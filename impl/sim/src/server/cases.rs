@@ -1,4 +1,5 @@
-//! Faults of the server that seeds have found, as scripts. A seed would stop reaching its fault when timing changes.
+//! Scripted regression tests for server bugs that random seeds have found. The seed itself would
+//! stop reaching its bug as soon as the timing changes.
 
 use super::connection::{Connections, NO_ANSWER, Reply};
 use super::machine::{Ending, Role, Sequel};
@@ -23,7 +24,7 @@ pub(super) fn on_founders<F: Future<Output = ()> + 'static>(
     assert_eq!(report.violation, None);
 }
 
-/// The first answer that is not 503.
+/// Repeats a request until it gets a response other than 503, and returns that response.
 pub(super) async fn served(
     client: &mut Connections,
     machine: usize,
@@ -312,7 +313,8 @@ fn a_node_compares_its_clock_before_it_calls_an_iterator_expired() {
         request["ShardIteratorType"] = "LATEST".into();
         let iterator = call_streams(client, 0, "GetShardIterator", &request).await.body;
 
-        // Two nodes start again and elect a leader, but no third clock says which of theirs is right.
+        // Two nodes restart and elect a leader. Their clocks disagree, and there is no third clock
+        // to break the tie.
         for machine in world.machines() {
             let sequel = if machine.number == 0 { Sequel::StayAway } else { Sequel::Restart };
             assert!(machine.end(Ending::PowerLoss, 50, sequel));
@@ -385,7 +387,7 @@ fn a_node_keeps_its_id_when_its_clock_goes_back_between_two_repairs() {
     });
 }
 
-/// Writes four items so many times, and lets the cluster settle.
+/// Writes four large items `rounds` times, and lets the cluster settle.
 async fn write_large_orders(client: &mut Connections, rounds: usize) {
     for id in (0..rounds).flat_map(|_| 0..4) {
         let (id, text) = (id.to_string(), "x".repeat(5_000));
@@ -441,7 +443,7 @@ fn the_log_rests_while_a_storage_node_is_away() {
         sleep_ms(2_000).await;
         assert_eq!(ends(), before);
 
-        // A new process has seen no large entry.
+        // Check again after a restart, because a new process has not seen any large entry.
         assert!(machines[0].end(Ending::Kill, 100, Sequel::Restart));
         sleep_ms(10_000).await;
         let before = ends();
@@ -464,7 +466,7 @@ fn beside_a_log_replica_a_storage_node_returns_without_a_snapshot() {
         write_large_orders(client, 2).await;
         let snapshots = || world.record.counts().get("message: SnapshotPart").copied();
         let (machines, before) = (world.machines(), snapshots());
-        // The next leader does not know how far the absent node is.
+        // Restart the leader too, so that the next leader does not know the absent node's progress.
         assert!(machines[1].end(Ending::Kill, 7_000, Sequel::Restart));
         assert!(machines[0].end(Ending::Kill, 100, Sequel::Restart));
         sleep_ms(3_000).await;
@@ -505,7 +507,8 @@ fn an_idle_router_connects_again_after_every_node_has_lost_power() {
     on_founders(|world| async move {
         supervisor::start(&world, Role::Router);
         sleep_ms(5_000).await;
-        // The router's regular calls would give TCP something to deliver.
+        // Suppress the router's periodic calls. They would give TCP data to deliver, and so reveal
+        // the dead connections.
         world.mishaps.refuse_services(FOUNDERS, 4_000);
         sleep_ms(500).await;
         for machine in &world.machines()[..FOUNDERS] {

@@ -1,5 +1,7 @@
-//! `TXN-1`: a commit record outlasts the locks of its transaction. Recovery aborts a lock that has no such record, and
-//! clients see that only if they read the item before they write it again.
+//! Checks `TXN-1`: a transaction's commit record is kept until all its locks are gone.
+//!
+//! Recovery aborts a lock that has no commit record. Clients would notice that only if they read
+//! the item before they wrote it again, so this module checks the replicas directly.
 
 use super::exemptions::Exemption;
 use super::settle::each_replica;
@@ -19,7 +21,7 @@ pub(super) async fn watch(world: Rc<World>) {
         let forgotten = std::mem::take(&mut world.raft.borrow_mut().forgotten);
         for transaction in forgotten {
             world.record.count("check: deletion of a commit record");
-            // The locks of a deleted table go with it.
+            // Ignore locks in a deleted table, because they are removed together with the table.
             if let Some((group, item)) =
                 locks_of(&world, transaction).into_iter().find(|it| exists(&world, &it.1))
                 && !world.record.excuses(Exemption::TornTransaction, world.is_in_disaster())
@@ -34,7 +36,7 @@ pub(super) async fn watch(world: Rc<World>) {
     }
 }
 
-/// The items that a transaction still holds, beside its primary.
+/// Returns the items that a transaction still has locked, other than its primary item.
 fn locks_of(world: &World, transaction: TransactionId) -> Vec<(GroupId, Location)> {
     from_leaders(world, |group, state| {
         let unfinished = state.tables().unfinished_transactions().remove(&transaction);
@@ -43,7 +45,7 @@ fn locks_of(world: &World, transaction: TransactionId) -> Vec<(GroupId, Location
     })
 }
 
-/// Whether a home group is known to have the table of an item.
+/// Returns whether a home group is known to contain the item's table.
 fn exists(world: &World, item: &Location) -> bool {
     let listed = from_leaders(world, |group, state| {
         if group < GroupId::CONTROL { state.tables().partitions() } else { Vec::new() }
@@ -51,7 +53,8 @@ fn exists(world: &World, item: &Location) -> bool {
     listed.iter().any(|it| it.placement.source.table == item.id && !it.is_deleted)
 }
 
-/// Collects from the leaders that have applied everything that their groups have ever answered.
+/// Calls `look` on the state of each up-to-date leader, and collects the results. A leader is up to
+/// date if it has applied every entry that its group has ever acknowledged.
 fn from_leaders<T>(world: &World, look: impl Fn(GroupId, &NodeState) -> Vec<T>) -> Vec<T> {
     let if_current = |group, replica: &Replica<NodeState>| {
         let raft = replica.group();

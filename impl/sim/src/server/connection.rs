@@ -20,39 +20,39 @@ use tokio::time::timeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A little longer than a node retries.
+/// How long a client waits for a response. This is a little longer than a node keeps retrying.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The status of a request that got no answer.
 pub(super) const NO_ANSWER: u16 = 0;
 
-/// How a request ended, and the moments of its beginning and its end.
+/// The result of a request, with the logical times of its invocation and its return.
 #[derive(Clone, Debug)]
 pub(super) struct Reply {
     pub(super) status: u16,
-    /// Null unless it is JSON.
+    /// The response body, or null if the body is not JSON.
     pub(super) body: Value,
     pub(super) invoked: u64,
     pub(super) returned: u64,
 }
 
-/// A status, a body, and perhaps a session token.
+/// A response's status, body and optional session token.
 type Answered = (u16, Value, Option<String>);
 
-/// Takes an answer out of what has arrived, once it is whole.
+/// A function that extracts a response from the received bytes, once the response is complete.
 type Parse<'p> = &'p dyn Fn(&mut BytesMut) -> Option<Answered>;
 
 pub(super) struct Connections {
     world: Rc<World>,
     /// The client's name in the log.
     name: String,
-    /// The access key and the secret with which it signs.
+    /// The access key and secret with which the client signs its requests.
     pub(super) key: Option<(String, String)>,
-    /// Its session token, if it has a session.
+    /// The client's session token, if it uses a session.
     pub(super) token: Option<String>,
-    /// How long it waits for an answer.
+    /// How long the client waits for a response.
     pub(super) answer_timeout: Duration,
-    /// By machine, and by whether they are native.
+    /// The open connections, keyed by machine and by whether they use the native protocol.
     open: BTreeMap<(usize, bool), Box<dyn SimulatedStream>>,
 }
 
@@ -63,7 +63,8 @@ impl Connections {
         Self { world: Rc::clone(world), name, key, token: None, answer_timeout, open }
     }
 
-    /// Sends an HTTP request. `None` if the machine takes no connection, so that nothing was sent.
+    /// Sends an HTTP request. Returns `None` if the machine does not accept a connection, in which
+    /// case nothing was sent.
     pub(super) async fn http(
         &mut self,
         machine: usize,
@@ -107,7 +108,7 @@ impl Connections {
         .await
     }
 
-    /// The answer to `GET /metrics`, with its head.
+    /// Returns the response to `GET /metrics`, including its headers.
     #[cfg(test)]
     pub(super) async fn metrics(&mut self, machine: usize) -> String {
         let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n";
@@ -148,7 +149,8 @@ impl Connections {
         parse: Parse<'_>,
         what: &dyn Fn() -> String,
     ) -> Option<Reply> {
-        // The request is signed already, and days may pass while the client connects.
+        // Note the skipped time before connecting. The request is already signed, and the
+        // simulation may skip days while the client connects.
         let skipped_when_signed = self.world.skipped.get();
         let mut stream = self.connect(to).await?;
         let (world, name) = (&self.world, &self.name);
@@ -173,7 +175,8 @@ impl Connections {
             self.token = token;
         }
         let text = body.to_string();
-        // A node that goes by another time refuses a signature for its date, and the client tries again.
+        // After a clock step or a skip in time, a node may reject the date of a signature. Report
+        // that as a 503, so that the client retries.
         let may_be_undated = world.had_step(invoked_ms, world.record.now_ms())
             || world.skipped.get() != skipped_when_signed;
         let is_undated = status != 200
@@ -188,7 +191,8 @@ impl Connections {
         Some(Reply { status, body, invoked, returned: world.next_moment() })
     }
 
-    /// An open connection that the other end has not closed, or a new one.
+    /// Returns an existing connection if the other end has not closed it, and otherwise opens a new
+    /// one.
     async fn connect(&mut self, to: (usize, bool)) -> Option<Box<dyn SimulatedStream>> {
         if let Some(mut stream) = self.open.remove(&to)
             && stream
@@ -250,7 +254,8 @@ fn parse_http(bytes: &mut BytesMut) -> Option<Answered> {
     ))
 }
 
-/// A native answer, in the form that HTTP would have given.
+/// Parses a native response, and converts it to the status and JSON body that HTTP would have
+/// returned.
 fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
     let content = exchange::take_answer(bytes).expect("the server speaks its protocol")?.content;
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap_or_default();
@@ -276,7 +281,7 @@ fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
     Some((status, body, token))
 }
 
-/// JSON with fewer quotes and without the items' padding.
+/// Shortens JSON for the log by removing its quotes and collapsing the items' padding.
 fn shortened(text: &str) -> String {
     let mut text: Vec<_> = text.chars().filter(|&it| it != '"').collect();
     text.dedup_by(|a, b| a == b && *a == '~');

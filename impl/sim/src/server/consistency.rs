@@ -1,6 +1,8 @@
-//! Runs `ringleader check`, and waits for what the cluster does by itself after a rollback or a gap in time.
+//! Runs `ringleader check`, and waits for the cluster's automatic recovery after a rollback or a
+//! gap in time.
 //!
-//! * `CHECK-1` a check finds no difference unless a disaster is under way. After one, the cluster repairs them all.
+//! * `CHECK-1` a check finds no differences unless a disaster is under way. After a disaster, the
+//!   cluster repairs all differences.
 
 use super::connection::Connections;
 use super::exemptions::Exemption;
@@ -15,17 +17,18 @@ use std::time::Duration;
 
 const ROUTE: &str = "/ringleader/check";
 
-/// What a node logs for each finding.
+/// The message that a node logs for each finding.
 pub(super) const FOUND: &str = "a check has found differences";
 
 pub(super) const EVENTS: [&str; 3] =
     ["check: copies are equal", "check: copies are compared under faults", DOUBT_ENDS];
 
-/// This is longer than any doubt, and than the life of a stream record.
+/// A time that is longer than any hold-down period, and longer than the retention of a stream
+/// record.
 const BEYOND_DOUBT: Duration = Duration::from_hours(48);
 
-/// Judges a finding that a node has logged. The checks that the cluster begins by itself count too, so that their
-/// mending hides no fault.
+/// Fails the run for a finding that a node has logged, unless a disaster excuses it. This includes
+/// the checks that the cluster starts by itself, so that their automatic repairs cannot hide a bug.
 pub(super) fn judge_finding(record: &Record, text: String) {
     if !record.excuses(Exemption::Rebuilding, super::disaster::is_under_way(record)) {
         record.fail("CHECK-1", text);
@@ -36,7 +39,7 @@ async fn ask(client: &mut Connections, machine: usize, route: (&str, &str)) -> O
     client.http(machine, route, &[], b"").await.filter(|it| it.status == 200).map(|it| it.body)
 }
 
-/// Begins a check now and then while the faults last, in a third of the runs.
+/// Starts a check at random intervals during the fault phase. Only a third of the runs do this.
 pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
     let mut client = Connections::new(&world, "monitor".to_owned());
     let mut random = Random::fork(world.setup.seed, 41);
@@ -50,7 +53,8 @@ pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
     }
 }
 
-/// Checks a settled cluster until one check has compared everything.
+/// Repeats the check on a settled cluster until one check has compared everything, and fails the
+/// run if it finds a difference.
 pub(super) async fn check(world: &Rc<World>, report: impl Fn(Pending)) {
     let (mut client, at) = (Connections::new(world, "monitor".to_owned()), world.nodes()[0].number);
     loop {
@@ -75,7 +79,8 @@ pub(super) async fn check(world: &Rc<World>, report: impl Fn(Pending)) {
     }
 }
 
-/// Returns the health report of a running node, as text. A report without the answer of any node says nothing.
+/// Returns the health report of a running node, as text. Retries while no node has contributed to
+/// the report, because such a report has no information.
 async fn health(world: &Rc<World>, report: &impl Fn(Pending)) -> String {
     let mut client = Connections::new(world, "monitor".to_owned());
     loop {
@@ -91,7 +96,7 @@ async fn health(world: &Rc<World>, report: &impl Fn(Pending)) -> String {
     }
 }
 
-/// Waits until the cluster no longer says that it rebuilds its indexes.
+/// Waits until the health report stops saying that the cluster is rebuilding its indexes.
 pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)) {
     while let text = health(world, &report).await
         && text.contains("\"rebuilding\"")
@@ -101,8 +106,8 @@ pub(super) async fn await_rebuilding(world: &Rc<World>, report: impl Fn(Pending)
     }
 }
 
-/// Returns whether the cluster doubts the time. A node that has just started may not know, so this waits for a report
-/// that includes the control plane.
+/// Returns whether the cluster is in a hold-down period after a clock jump. A node that has just
+/// started may not know yet, so this waits for a report that includes the control plane.
 async fn is_doubting(world: &Rc<World>, report: &impl Fn(Pending)) -> bool {
     loop {
         let text = health(world, report).await;
@@ -114,7 +119,8 @@ async fn is_doubting(world: &Rc<World>, report: &impl Fn(Pending)) -> bool {
     }
 }
 
-/// Lets two days pass whenever the cluster doubts the days that have passed while it was off. Nothing expires before.
+/// Skips two days whenever the cluster is in a hold-down period because of the days that passed
+/// while it was off. Nothing expires until that period ends.
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
     while world.skipped.get().0 > 0 && is_doubting(world, &report).await {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));

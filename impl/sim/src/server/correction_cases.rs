@@ -19,8 +19,9 @@ fn run<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
 }
 
 impl Case {
-    /// Lets all founders doubt a time two days ahead, and corrects two of them while the last is cut off. That founder
-    /// stays cut off until its doubt has run out.
+    /// Restarts all founders with their clocks two days ahead, which starts a hold-down period.
+    /// Then corrects two of the clocks while the last founder is cut off. That founder stays cut
+    /// off until its hold-down period has ended.
     async fn leave_the_last_founder_ahead(&self) {
         for machine in &self.machines {
             assert!(machine.end(Ending::PowerLoss, 100, Sequel::Restart));
@@ -34,7 +35,7 @@ impl Case {
         self.pass(Duration::from_hours(1)).await;
     }
 
-    /// Sets some clocks, and waits until their nodes believe the new time.
+    /// Sets the clocks of some machines, and waits until their nodes have accepted the new time.
     async fn believe(&self, machines: std::ops::Range<usize>, step_ms: i64) {
         self.set_clocks(machines, step_ms);
         sleep_ms(7_000).await;
@@ -49,7 +50,7 @@ impl Case {
         assert!(reply.body.to_string().contains("running nodes disagree"), "{reply:?}");
     }
 
-    /// Cuts off the first founder again and again, until the last one has won an election against it.
+    /// Repeatedly cuts off the first founder, until the last founder has become leader.
     async fn elect_the_last_founder(&self) {
         let node = self.machines[LATE].node().unwrap();
         for _ in 0..30 {
@@ -72,7 +73,7 @@ impl Case {
         sleep_ms(300).await;
     }
 
-    /// Whether the first founder stores a time from the future.
+    /// Returns whether the first founder stores a timestamp that lies in the future.
     fn stores_a_future_time(&self) -> bool {
         let soon_ms = self.world.unix_seconds() * 1_000 + 60_000;
         let is_ahead = |it: &NodeState| it.tables().next_redating(soon_ms, 0).is_some();
@@ -112,7 +113,8 @@ fn a_node_that_starts_with_a_time_which_its_peer_has_given_up_waits_for_a_third(
     });
 }
 
-/// The last founder believes a time that the others have given up, and leads while only one of them runs.
+/// Runs a script in which the last founder keeps a wrong time that the others have abandoned. That
+/// founder then leads while only one other founder is running.
 async fn lead_in_a_tie(mut case: Case, error_ms: i64) {
     case.believe(0..FOUNDERS, error_ms).await;
     isolate(&case.world, LATE, true);
@@ -156,7 +158,8 @@ fn a_node_that_was_long_cut_off_compares_its_clock_as_soon_as_it_returns() {
         sleep_ms(1_000).await;
         assert!(case.are_off().await[LATE]);
     }
-    // A comparison every five seconds cannot be in time for both.
+    // Nodes compare clocks every five seconds, so a periodic comparison cannot be in time in both
+    // runs by luck.
     run(|case| return_after(case, 0));
     run(|case| return_after(case, 2_500));
 }
@@ -184,7 +187,7 @@ fn a_rolling_restart_neither_delays_a_step_nor_splits_the_nodes() {
         case.set_clocks(0..FOUNDERS, -8 * 60_000);
         for machine in 0..FOUNDERS {
             sleep_ms(15_000).await;
-            // The node then has only its peers to tell it when the step began.
+            // After a power loss, the node can learn only from its peers when the step began.
             assert!(case.machines[machine].end(Ending::PowerLoss, 100, Sequel::Restart));
         }
         sleep_ms(70_000).await;

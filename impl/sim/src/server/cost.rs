@@ -1,22 +1,25 @@
-//! Bounds the work of one log entry and of one read. The replicas count that work, so the bounds hold on any machine.
+//! Checks bounds on the work of one log entry and of one read. The replicas count the work instead
+//! of timing it, so the bounds hold on any machine.
 //!
-//! * `COST-1` an entry begins again for few cache misses;
-//! * `COST-2` an entry or a read takes a bounded number of bytes from the store.
+//! * `COST-1` applying an entry restarts only a few times because of cache misses;
+//! * `COST-2` an entry or a read fetches a bounded number of bytes from the store.
 
 use super::settle::each_replica;
 use super::world::{World, sleep_ms};
 use ringleader_core::ids::LogIndex;
 use std::rc::Rc;
 
-/// An entry may miss the cache for each kind of record that it reads, but not for each record.
+/// The maximum number of cache misses for one entry. It allows a miss for each kind of record that
+/// the entry reads, but not for each record.
 const MISSES_MAX: u64 = 64;
 
-/// The size of the largest request and of the largest answer.
+/// The maximum number of bytes that an entry or a read may fetch. It equals the size limit of
+/// requests and responses.
 const BYTES_MAX: u64 = 16 << 20;
 
 const LOOK_INTERVAL_MS: u64 = 200;
 
-/// Looks at the costs of all replicas until the run ends, or a cost exceeds its bound.
+/// Polls the costs of all replicas until the run ends or a cost exceeds its bound.
 pub(super) async fn watch(world: Rc<World>) {
     loop {
         sleep_ms(LOOK_INTERVAL_MS).await;
@@ -39,7 +42,8 @@ pub(super) async fn watch(world: Rc<World>) {
                     continue;
                 };
                 let detail = format!("group {group} on machine {} {what}", machine.number);
-                // The repeated work of many indexes would make the rest of the run take minutes.
+                // Fail at once, because with many indexes the repeated work would make the rest of
+                // the run take minutes.
                 if world.setup.extra_indexes > 3 {
                     return world.record.fail(check, detail);
                 }

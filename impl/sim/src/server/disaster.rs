@@ -1,7 +1,9 @@
-//! The faults that may lose acknowledged writes by design, and what the operator does about them.
+//! Disasters, which are the faults that may lose acknowledged writes by design, and the operator's
+//! response to them.
 //!
-//! Such a fault divides a run. The clients stop when it strikes. The operator brings the cluster back while its router
-//! keeps running, the workload checks what must have remained, and new clients go on with new tables.
+//! A disaster divides a run in two. The clients stop when it strikes. The operator restores the
+//! cluster while the router keeps running, and the workload checks the data that must have
+//! survived. New clients then continue with new tables.
 
 use super::consistency;
 use super::files::{DATA, FileSystem};
@@ -20,16 +22,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
 
-/// The operator gives up a node that cannot join again within this time.
+/// The operator abandons a node that cannot rejoin within this time.
 const REJOIN_MS_MAX: u64 = 8_000;
 
-/// Some disasters wait so long for the replacement of a table to end.
+/// The longest time for which some disasters wait until the workload has finished replacing a
+/// table.
 const REPLACING_MS_MAX: u64 = 9_000;
 
-/// The event at which the tables from before a disaster are gone, and all checks apply again.
+/// The event that marks the end of a disaster. The tables from before the disaster are then gone,
+/// and all checks apply again.
 pub(super) const OVER: &str = "operator: new tables after a disaster";
 
-/// Whether a disaster has begun, and is not over.
+/// Returns whether a disaster has begun and is not yet over.
 pub(super) fn is_under_way(record: &Record) -> bool {
     let has_begun = |it: &Fault| record.count_of(it.name()) > 0;
     [Fault::OldDisks, Fault::LostNodes].iter().any(has_begun) && record.count_of(OVER) == 0
@@ -39,13 +43,14 @@ struct Disaster<'d> {
     world: &'d Rc<World>,
     workload: &'d Rc<Workload>,
     random: Random,
-    /// The machines that it strikes.
+    /// The machines that the disaster strikes.
     struck: Vec<Rc<Machine>>,
     report: &'d dyn Fn(Pending),
 }
 
-/// Strikes while the clients and faults of `phase` are at work. Returns when the cluster is whole and has no table.
-/// `report` hears what it waits for.
+/// Injects a disaster while the clients and faults of `phase` are running. Returns when the cluster
+/// has fully recovered and has no tables. `report` is called with a description of each condition
+/// that this waits for.
 pub(super) async fn strike(
     (world, workload): (&Rc<World>, &Rc<Workload>),
     planned: PlannedFault,
@@ -86,7 +91,8 @@ pub(super) async fn strike(
     world.record.count(OVER);
 }
 
-/// The groups that keep a majority on these machines, as all their replicas there see it.
+/// Returns the groups that keep a majority on `survivors`, according to every replica on those
+/// machines.
 fn groups_with_majority(survivors: &[Rc<Machine>]) -> BTreeSet<GroupId> {
     let ids: Vec<_> = survivors.iter().filter_map(|it| it.id.get()).collect();
     let mut views = BTreeMap::<GroupId, Vec<bool>>::new();
@@ -114,19 +120,21 @@ impl Disaster<'_> {
         world.note_loss();
         world.has_rewound.set(true);
         world.times.disaster.replace(Some(world.record.now_ms()..u64::MAX));
-        // Raft promises nothing while nodes have less than they reported. Its guarantees begin again once all agree.
+        // Raft guarantees nothing while nodes have lost data that they acknowledged. Its guarantees
+        // apply again once all nodes agree.
         world.raft.borrow_mut().is_suspended = true;
         phase.await_faults().await;
     }
 
-    /// The nodes that will survive are mostly cut off first, so that they lack the last writes.
+    /// Destroys the struck nodes, and recovers the cluster. The survivors are usually cut off
+    /// first, so that they lack the latest writes.
     async fn lose_nodes(&mut self, lag_ms: u64, phase: Phase) -> Remains {
         let mut survivors = self.world.nodes();
         survivors.retain(|it| self.struck.iter().all(|lost| lost.number != it.number));
         let pairs = survivors.iter().flat_map(|a| self.struck.iter().map(|b| (a.number, b.number)));
         let pairs: Vec<_> = match self.random.below(6) {
             0 => Vec::new(),
-            // One survivor then lacks what the others have.
+            // Isolate one survivor, so that it lacks writes that the other survivors have.
             1..4 if survivors.len() > 1 => {
                 let outcast = survivors[self.random.index(survivors.len())].number;
                 let others = self.world.machines().into_iter().filter(|it| it.number != outcast);
@@ -138,7 +146,8 @@ impl Disaster<'_> {
         self.world.network.cut(&ways, true);
         self.world.faults_until_ms.update(|it| it.max(self.world.record.now_ms() + lag_ms));
         sleep_ms(lag_ms).await;
-        // The survivors hold two tables of one name only if the later one has been created.
+        // Sometimes wait until a table has been replaced. Only then can the survivors hold two
+        // tables with the same name.
         let latest_ms = self.world.record.now_ms() + self.random.pick(&[0, REPLACING_MS_MAX]);
         while self.workload.replaces_a_table() && self.world.record.now_ms() < latest_ms {
             self.world.faults_until_ms.update(|it| it.max(self.world.record.now_ms() + 500));
@@ -164,8 +173,8 @@ impl Disaster<'_> {
 
     /// Copies the disks one after another, and later restarts all their machines from the copies.
     async fn restore_disks(&mut self, spread_ms: u64, phase: Phase) -> Remains {
-        // What the first machine has applied is on a majority of the disks from now on. In Dynamo mode, a node may be
-        // the only one that has a value.
+        // Whatever the first machine has applied by now will be on a majority of the copied disks.
+        // In Dynamo mode, however, a single node may hold the only copy of a value.
         let keys = self.workload.keys_held_by(self.world, &self.world.nodes(), true).await;
         let held = self.workload.held_by(&self.struck[..1]);
         for machine in &self.struck {
@@ -217,7 +226,8 @@ impl Disaster<'_> {
         }
     }
 
-    /// Follows the operators' guide, and adds empty nodes.
+    /// Recovers the cluster as the operators' guide describes, and adds empty nodes to replace the
+    /// lost ones.
     async fn recover(&self) -> Remains {
         let world = self.world;
         self.await_running().await;

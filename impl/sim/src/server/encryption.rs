@@ -1,4 +1,5 @@
-//! Encryption at rest: the operator's key files, and the search of disks and archive for readable data.
+//! Simulates encryption at rest. Provides the operator's key files, and searches the disks and the
+//! archive for unencrypted data.
 //!
 //! Master keys are numbered from 1, and 0 stands for none. When the operator changes the key, each node takes it at
 //! its next start, so the cluster stays mixed until the last fault has ended.
@@ -12,10 +13,11 @@ use ringleader_node::system::Files as _;
 use ringleader_storage::encryption::{Key, KeyId};
 use std::path::Path;
 
-/// The padding of items and of index keys.
+/// The padding in items and index keys. The search looks for this text.
 const PADDING: &str = "~~~~~~~~~~~~";
 
-/// The keys of `/kv` are too short to search for, so their table's name stands for them. The audit log may hold it.
+/// The name of a `/kv` table. The search looks for this name, because the keys of `/kv` are too
+/// short to search for. The audit log is allowed to contain it.
 const KV_TABLE: &str = "table0";
 
 const KEY_FILES: &str = "/keys/";
@@ -35,13 +37,15 @@ pub(super) struct Keys {
     first: u8,
     last: u8,
     change_ms: u64,
-    /// A bit for each machine that has the last key from the start. One that restarts seldom leads, and so seldom
-    /// writes a file that the others cannot read.
+    /// A bit mask of the machines that have the last key from the start. Without these, only a
+    /// restarted node would have the new key. Such a node seldom leads, so it would seldom write a
+    /// file that the others cannot read.
     early: u64,
 }
 
 impl Keys {
-    /// A quarter of all seeds is encrypted, converts or rotates.
+    /// Draws the keys for a seed. A quarter of all seeds use encryption: they are encrypted
+    /// throughout, convert to encryption, or rotate their key.
     pub(super) fn of_seed(seed: u64, end_ms: u64, is_forced: bool) -> Self {
         let random = &mut Random::fork(seed, 31);
         if random.below(4) > 0 && !is_forced {
@@ -52,7 +56,7 @@ impl Keys {
         Self { first, last, change_ms, early: random.below(7) }
     }
 
-    /// Whether the nodes have keys, unless that changes during the run.
+    /// Returns whether the nodes have keys, or `None` if that changes during the run.
     pub(super) fn throughout(self) -> Option<bool> {
         ((self.first > 0) == (self.last > 0)).then_some(self.last > 0)
     }
@@ -70,17 +74,18 @@ impl Keys {
     }
 }
 
-/// The line of a node's configuration.
+/// Returns the configuration line that gives a node the master key `key`.
 pub(super) fn setting(key: u8) -> Option<String> {
     key_path(key).map(|it| format!("encryption_key_file = {it:?}"))
 }
 
-/// The path of the file of a master key.
+/// Returns the path of a master key's file.
 pub(super) fn key_path(key: u8) -> Option<String> {
     (key > 0).then(|| format!("{KEY_FILES}{key}"))
 }
 
-/// The content of a key file. It is not on the disk, so no fault reaches it.
+/// Returns the content of a key file. Key files are not on the simulated disk, so no fault affects
+/// them.
 pub(super) fn key_file(path: &Path) -> Option<Vec<u8>> {
     let current: u8 = path.to_str()?.strip_prefix(KEY_FILES)?.parse().ok()?;
     let lines: Vec<_> = (1..=current).rev().map(|it| format!("{it:02x}").repeat(32)).collect();
@@ -95,13 +100,14 @@ fn unwrap(master: u8, name: &str, envelope: &[u8]) -> Option<Key> {
     for_reading(&[master; 32]).open(name, envelope)?.first_chunk().map(for_reading)
 }
 
-/// The number of a node's master key, and its data key.
+/// Returns the number of a node's master key, and the node's data key.
 pub(super) fn data_key(files: &FileSystem) -> Option<(u8, Key)> {
     let envelope = files.read(&Path::new(DATA).join(DATA_KEY)).ok()?;
     (1..=2).find_map(|master| Some((master, unwrap(master, DATA_KEY, &envelope)?)))
 }
 
-/// The content of a file of the archive, if it is encrypted and its data key is stored.
+/// Decrypts a file of the archive. Returns `None` unless the file is encrypted and its data key is
+/// stored.
 fn decrypt(objects: &ObjectStore, name: &str, file: &[u8]) -> Option<Vec<u8>> {
     let envelope = file.get(ARCHIVE_HEADER_BYTES..)?;
     let wrapped = objects.list(&format!("{ARCHIVE}/keys/{}", KeyId::of_envelope(envelope)?));
@@ -110,7 +116,7 @@ fn decrypt(objects: &ObjectStore, name: &str, file: &[u8]) -> Option<Vec<u8>> {
     key.open(&name[start..], envelope)
 }
 
-/// Whether two versions of a file of the archive differ at most in their keys.
+/// Returns whether two versions of an archive file have the same content after decryption.
 pub(super) fn has_same_content(objects: &ObjectStore, name: &str, old: &[u8], new: &[u8]) -> bool {
     old == new
         || match [old, new].map(|it| decrypt(objects, name, it)) {
@@ -131,8 +137,8 @@ fn readable_file(machine: &Machine) -> Option<String> {
     image.files_mut().iter().find(|it| has_planted_text(it.0, it.1)).map(|it| it.0.clone())
 }
 
-/// May arrange a crash in the start of a node that is about to convert its directory or to rewrap its key. Returns
-/// whether it has.
+/// Sometimes schedules a crash during the start of a node that is about to convert its directory or
+/// rewrap its key. Returns whether a crash was scheduled.
 pub(super) fn before_start(world: &World, machine: &Machine, key: u8) -> bool {
     let (old, mut random) = (machine.key.get(), machine.random.borrow_mut());
     if old == key || machine.id.get().is_none() || random.below(3) == 0 {
@@ -151,7 +157,8 @@ pub(super) fn before_start(world: &World, machine: &Machine, key: u8) -> bool {
     true
 }
 
-/// A node that runs with a key has no readable file, and needs no earlier master key.
+/// Checks that a node that runs with a key has no unencrypted file, and needs no earlier master
+/// key.
 pub(super) fn check_disk(world: &World, machine: &Machine) {
     let (number, key) = (machine.number, machine.key.get());
     if key == 0 || machine.disk.borrow().has_crashed() {
@@ -178,14 +185,15 @@ pub(super) async fn finish_change(world: &World) {
     }
 }
 
-/// Searches all disks, and the archive of a cluster that has always had a key.
+/// Searches all disks for unencrypted data. Also searches the archive, if the cluster has always
+/// had a key.
 pub(super) fn check_all(world: &World) {
     world.nodes().iter().for_each(|machine| check_disk(world, machine));
     let folders = ["backups", "series", "kv"].iter().filter(|_| world.setup.keys.first > 0);
     for (name, _) in folders.flat_map(|it| world.objects.list(&format!("{ARCHIVE}/{it}/"))) {
         world.record.count(EVENTS[2]);
         let file = world.objects.get(&name).expect("it was just listed");
-        // Compression alone could hide the text.
+        // Also require that the file decrypts, because compression alone could hide the text.
         if has_planted_text(&name, &file) || decrypt(&world.objects, &name, &file).is_none() {
             world.record.fail("PLAINTEXT", format!("{name} is not encrypted with a stored key"));
         }

@@ -1,8 +1,9 @@
-//! Simulates the server that ships: whole nodes and routers, in one process and in virtual time.
+//! Simulates the production server: whole nodes and routers, in one process and in virtual time.
 //!
-//! Each process runs `ringleader serve`, `router` or `repair`, from its configuration file and its ports down to
-//! the B-tree. Only what the operating system provides is replaced: the network, clocks, random numbers, disks,
-//! and the threads for blocking work. Time is that of a paused tokio runtime.
+//! Each simulated process runs the real `ringleader serve`, `router` or `repair`, from its
+//! configuration file and its ports down to the B-tree. Only the services of the operating system
+//! are replaced: the network, clocks, random numbers, disks, and the threads for blocking work.
+//! Virtual time comes from a paused tokio runtime.
 //!
 //! ```no_run
 //! use ringleader_sim::server::{Plan, Preset, run};
@@ -17,19 +18,19 @@
 //! |---|---|
 //! | `plan` | the cluster, the operations and the faults of a seed |
 //! | `record` | the violation, the counts, the digest and the steps of a run |
-//! | `network`, `files`, `bucket`, `machine`, `world` | TCP, file systems, the object store, clocks, and what holds them |
+//! | `network`, `files`, `bucket`, `machine`, `world` | TCP, file systems, the object store, clocks, and the world that contains them |
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
-//! | `nemesis`, `mishaps`, `disaster` | the faults: of machines, of inner calls, and those that lose data by design |
+//! | `nemesis`, `mishaps`, `disaster` | the faults: machine faults, failpoints in internal calls, and disasters that lose data by design |
 //! | `operator`, `settings`, `resizing` | `init`, drains, recoveries, and changes of the cluster |
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `leases`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
-//! | `exemptions` | all that the checks excuse, with the manual's words |
-//! | `times` | the steps of the clocks, and the times in log entries |
-//! | `encryption` | master keys, and the search for readable data |
+//! | `exemptions` | every case that the checks excuse, with the sentence of the manual that allows it |
+//! | `times` | clock steps, and the timestamps in log entries |
+//! | `encryption` | master keys, and the search for unencrypted data |
 //! | `keys` | the access keys of a cluster that checks signatures |
 //! | `regions` | several clusters with a global table: their workload, faults and checks |
 //! | `rare` | the events that a batch of seeds must reach |
-//! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
+//! | `cases` | tests with a script in place of a plan, for server bugs that seeds have found |
 //! | `admission_cases` | scripted tests of admission control |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
 //! | `clock_cases` | scripted tests of machines that start with a wrong time |
@@ -37,7 +38,7 @@
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 //! | `read_cases` | scripted tests of eventual reads at a replica that lags |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
-//! | `stream_cases` | scripted tests of the retention of stream records, also under wrong clocks |
+//! | `stream_cases` | scripted tests of the retention of stream records, including under wrong clocks |
 
 #[cfg(test)]
 mod admission_cases;
@@ -121,11 +122,11 @@ use tokio::time::timeout;
 use workload::Workload;
 use world::{World, sleep_ms};
 
-/// The cluster must have settled and passed its audit within this time after the last fault. The time begins again
-/// while clients that are behind their plan still finish operations.
+/// The time after the last fault within which the cluster must settle and pass its audit. The timer
+/// restarts as long as clients that are behind their plan keep finishing operations.
 const SETTLING_MS_MAX: u64 = 120_000;
 
-/// The server's futures are large without optimization.
+/// The stack size of a run's thread. The server's futures are large in unoptimized builds.
 const STACK_BYTES: usize = 16 << 20;
 
 /// The result of one run.
@@ -143,15 +144,15 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether the checker of the history gave up. Nothing is known to be violated then.
+    /// Returns whether the history checker gave up. In that case no violation is known.
     #[must_use]
     pub fn is_undecided(&self) -> bool {
         self.violation.as_ref().is_some_and(|it| it.check == UNDECIDED)
     }
 }
 
-/// Runs a plan to its end or to the first violation. With `log`, it is called with a line for each request, answer,
-/// fault and log entry, and for each line of the servers' own logs.
+/// Runs a plan to its end or to the first violation. If `log` is given, it is called with a line
+/// for each request, answer, fault and log entry, and for each line of the servers' own logs.
 #[must_use]
 pub fn run(plan: &Plan, log: Option<fn(&str)>) -> Report {
     on_own_thread(&plan.setup, false, log, |world| run_phases(world, plan.clone())).0
@@ -197,7 +198,8 @@ pub fn shrink(plan: &Plan, mut runs_max: u32) -> Plan {
     }
 }
 
-/// A new thread has no state from an earlier run, and no runtime of the caller's.
+/// Runs `script` in a new world on a new thread. A new thread has no thread-local state from an
+/// earlier run, and is outside any runtime of the caller.
 fn on_own_thread<F: Future<Output = ()> + 'static>(
     setup: &Setup,
     is_drawn: bool,
@@ -226,7 +228,8 @@ fn on_own_thread<F: Future<Output = ()> + 'static>(
         }
         let (violation, counts, digest, virtual_ms) =
             (record.violation(), record.counts(), record.digest(), record.now_ms());
-        // The processes then need not close their files.
+        // Crash the disks first, so that dropping the processes does not spend time on closing
+        // their files.
         for machine in &machines {
             machine.disk.borrow().crash_after(0);
         }
@@ -243,14 +246,15 @@ fn on_own_thread<F: Future<Output = ()> + 'static>(
     })
 }
 
-/// The clients and the faults of a run, or of its part before or after a disaster.
+/// The client tasks and fault tasks of a run, or of the part of a run before or after a disaster.
 struct Phase {
     clients: Vec<JoinHandle<()>>,
     faults: Vec<JoinHandle<()>>,
 }
 
 impl Phase {
-    /// The last operation of the run is planned for `end_ms`.
+    /// Starts the clients and the faults. `end_ms` is the planned time of the whole run's last
+    /// operation.
     fn start(
         (world, workload): (&Rc<World>, &Rc<Workload>),
         (operations, faults): (&[PlannedOperation], &[PlannedFault]),
@@ -277,7 +281,7 @@ impl Phase {
 
     /// Waits until the faults have ended, and returns the clients.
     async fn await_faults(self) -> Vec<JoinHandle<()>> {
-        // A task that has panicked has ended the run.
+        // Ignore the result. A task that panics has already ended the run.
         for fault in self.faults {
             let _ = fault.await;
         }
@@ -285,7 +289,8 @@ impl Phase {
     }
 }
 
-/// Runs a plan up to the end of its disaster, if it has one. Leaves the rest in the plan, postponed until now.
+/// Runs a plan up to the end of its disaster, if it has one. The remaining operations and faults
+/// stay in the plan, delayed by as much as the disaster overran.
 async fn pass_disaster(world: &Rc<World>, workload: &Rc<Workload>, plan: &mut Plan) {
     let Some(disaster) = plan.faults.extract_if(.., |it| it.fault.is_disaster()).next() else {
         return;
@@ -337,7 +342,8 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
     let pending = RefCell::new(("LIVENESS", "a client has not finished".to_owned()));
     let finishing = async {
         if let Some(lasting) = world.lasting.take() {
-            // Nobody knows yet when the impairment will end.
+            // The end of the lasting impairment is not known yet, so set the end of the faults far
+            // in the future.
             let until_ms = world.faults_until_ms.replace(u64::MAX / 2);
             workload.serve_without(&world, lasting.unsound).await;
             (lasting.end)();

@@ -1,4 +1,4 @@
-//! Many seeds, on one thread or several. What is reported does not depend on how many.
+//! Runs many seeds on one or more threads. The results do not depend on the number of threads.
 
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 /// How often progress is printed.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Runs seeds up to the first whose report is the last, and returns the reports in the order of the seeds.
+/// Runs the seeds, and stops after the first seed whose report satisfies `is_last`. Returns the
+/// reports in seed order.
 pub(crate) fn run_seeds<R: Send>(
     seeds: Range<u64>,
     threads: NonZeroUsize,
@@ -20,8 +21,8 @@ pub(crate) fn run_seeds<R: Send>(
     let (next, stop, told) = (AtomicU64::new(0), AtomicBool::new(false), Mutex::new(start));
     let work = || {
         let mut reports = Vec::new();
-        // Seeds are handed out in order and always run to the end. So the seeds run before a failure are a
-        // prefix, and the first failure does not depend on the number of threads.
+        // Seeds are handed out in order, and each runs to completion. Every seed before a failing
+        // seed has therefore run, so the first failure does not depend on the number of threads.
         while !stop.load(Ordering::Relaxed)
             && let number = next.fetch_add(1, Ordering::Relaxed)
             && number < count

@@ -17,25 +17,25 @@ pub(crate) enum Command {
     },
     /// Measure the traffic with which anti-entropy repairs a node.
     Repair {
-        /// The keys of the table.
+        /// The number of keys in the table.
         #[arg(long, default_value_t = 1_000_000)]
         keys: u64,
-        /// The keys that differ.
+        /// The number of keys that differ between the replicas.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         differences: u64,
     },
-    /// Measure the rounds until a heartbeat has reached every node.
+    /// Measure how many gossip rounds a heartbeat needs to reach every node.
     Gossip {
         /// The sizes of the clusters.
         #[arg(default_values_t = [10, 100, 1_000, 5_000], value_parser = clap::value_parser!(u16).range(1..=20_000))]
         nodes: Vec<u16>,
-        /// The heartbeats to follow for each size.
+        /// The number of heartbeats to follow for each cluster size.
         #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..))]
         samples: u32,
     },
 }
 
-/// Fails if a guarantee or a bound does not hold.
+/// Runs one of the simulations. Fails if a guarantee or a bound does not hold.
 pub(crate) fn run(command: Command) -> Result<()> {
     match command {
         Command::Faults { from, seeds } => {

@@ -1,4 +1,5 @@
-//! `simulate`: runs seeds, and draws the first one that fails.
+//! The `simulate` program. It runs a range of seeds, and draws a diagram of the first seed that
+//! fails.
 
 mod batch;
 mod dynamo;
@@ -19,13 +20,13 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// As expected.
+/// The exit code when all checks pass.
 const HOLDS: u8 = 0;
-/// A promise is broken.
+/// The exit code when a check fails.
 const VIOLATED: u8 = 1;
-/// Arguments that cannot be used.
+/// The exit code for invalid arguments.
 const UNUSABLE: u8 = 2;
-/// No violation, but a run was undecided or a kind of fault never occurred.
+/// The exit code when no check failed, but a run was undecided or a kind of fault never occurred.
 const VOID: u8 = 3;
 
 /// The default size of a run of one Raft group.
@@ -83,8 +84,8 @@ struct Arguments {
     /// Write the full trace of the failing seed to this file.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
-    /// Replay the hot-partition story through five generations of admission control, and draw offered
-    /// against admitted load in this HTML file.
+    /// Run a hot-partition load under five generations of admission control, and chart the offered
+    /// and admitted load in this HTML file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "operations", "faults", "story", "trace"])]
     hot_partition: Option<PathBuf>,
     /// Print one JSON document on standard output.
@@ -95,7 +96,7 @@ struct Arguments {
     completions: Option<clap_complete::Shell>,
 }
 
-/// Simulations other than that of one group.
+/// The subcommands, which are all simulations except that of a single Raft group.
 #[derive(clap::Subcommand)]
 enum Other {
     /// Simulate whole nodes and routers, through the whole API and under every fault.
@@ -107,7 +108,7 @@ enum Other {
     Dynamo(dynamo::Command),
 }
 
-/// How the user has started this program.
+/// Returns the command with which the user started this program.
 fn program() -> &'static str {
     // The alias exists only in a checkout, where cargo starts this program.
     let is_alias =
@@ -128,7 +129,7 @@ fn main() -> ExitCode {
 impl Arguments {
     fn run(&self) -> Result<u8> {
         if let Some(shell) = self.completions {
-            // Through a buffer, because `generate` panics on a write error.
+            // Generate into a buffer, because `generate` panics on a write error.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Self::command(), "simulate", &mut script);
             std::io::stdout().write_all(&script)?;

@@ -1,4 +1,5 @@
-//! `simulate server` and its preset `simulate hosts`: run seeds of whole servers, and shrink and draw the first that fails.
+//! Implements `simulate server` and its preset `simulate hosts`. They simulate whole servers for a
+//! range of seeds, then shrink the first failing seed and draw a diagram of it.
 
 use crate::batch::run_seeds;
 use crate::{HOLDS, VIOLATED, VOID};
@@ -18,13 +19,13 @@ use std::time::Instant;
 
 const OPERATIONS: u32 = 200;
 
-/// What the event of each exemption begins with.
+/// The prefix of the event name under which each exemption is counted.
 const EXEMPTION: &str = "exemption: ";
 
-/// A batch this large must reach every rare event.
+/// A batch with at least this many seeds must reach every rare event.
 const EVERY_EVENT_SEEDS: usize = 200;
 
-/// The story of a plan with more operations lists only its faults.
+/// If a plan has more operations than this, the explanation of its run lists only the faults.
 const LISTED_OPERATIONS_MAX: usize = 30;
 
 #[derive(Debug, clap::Args)]
@@ -36,11 +37,13 @@ pub(crate) struct Arguments {
     /// How many consecutive seeds to run.
     #[arg(long, default_value_t = 20, value_name = "N")]
     seeds: u64,
-    /// Seeds to run after the consecutive ones. The batch must then reach every rare event, however few seeds it has.
-    /// To choose them, run a large batch with `--json`, which names the first seed that reached each event.
+    /// Extra seeds to run after the consecutive ones. With this option, even a small batch must
+    /// reach every rare event. To choose the seeds, run a large batch with `--json`, which names
+    /// the first seed that reached each event.
     #[arg(long, value_name = "S,...", value_delimiter = ',', conflicts_with = "having")]
     also: Vec<u64>,
-    /// Client operations in each run. A longer run has as many faults, further apart.
+    /// Client operations in each run. A longer run has the same number of faults, spread further
+    /// apart.
     #[arg(long, default_value_t = OPERATIONS, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     operations: u32,
     /// Which features the seeds choose from.
@@ -49,8 +52,8 @@ pub(crate) struct Arguments {
     /// Encrypt the data at rest in every seed, and not only in a quarter of them.
     #[arg(long)]
     encrypted: bool,
-    /// Skip the seeds whose settings and faults lack this text, such as `hung disk`, `loss of several` or
-    /// `theme: large`. Case is ignored. It may be repeated.
+    /// Run only the seeds whose settings or faults contain this text, such as `hung disk`,
+    /// `loss of several` or `theme: large`. Case is ignored. The option may be repeated.
     #[arg(long, value_name = "TEXT")]
     having: Vec<String>,
     /// Has no effect: every violation fails its batch.
@@ -66,7 +69,7 @@ pub(crate) struct Arguments {
     /// then not shrunk.
     #[arg(long)]
     log: bool,
-    /// Print that log for the shrunk run of a failing seed.
+    /// Print the output of --log for the shrunk run of a failing seed.
     #[arg(long, conflicts_with = "log")]
     log_shrunk: bool,
     /// Draw the last steps of the first seed, even if it passes.
@@ -78,7 +81,8 @@ pub(crate) struct Arguments {
     /// The most runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 150, value_name = "N")]
     shrink_runs: u32,
-    /// Write the whole trace of the drawn run to this file. That is the first seed, if none fails.
+    /// Write the whole trace of the drawn run to this file. If no seed fails, the first seed is
+    /// drawn.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Write the full flight recordings of each seed's nodes to `seed-S` in this new directory, for `prove --recordings`
@@ -91,12 +95,12 @@ pub(crate) struct Arguments {
     json: bool,
 }
 
-/// What the runs of a batch add up to.
+/// The totals over all runs of a batch.
 #[derive(Default)]
 struct Sum {
-    /// For each event, how often it occurred and in how many seeds.
+    /// How often each event occurred, and in how many seeds.
     counts: BTreeMap<&'static str, (u64, u64)>,
-    /// For each event, the first seed that has reached it.
+    /// The first seed that reached each event.
     first_seeds: BTreeMap<&'static str, u64>,
     digest: u64,
     virtual_ms: u64,
@@ -117,12 +121,13 @@ impl Sum {
         sum
     }
 
-    /// How many seeds have reached an event.
+    /// Returns the number of seeds that reached an event.
     fn seeds_with(&self, event: &str) -> u64 {
         self.counts.get(event).map_or(0, |it| it.1)
     }
 
-    /// Each exemption with the words of the manual, and how many seeds have used it.
+    /// Returns each exemption as JSON, with the sentence of the manual that allows it and the
+    /// number of seeds that used it.
     fn exemptions(&self) -> Value {
         let describe = |it: &Allowance| {
             let (name, seeds) = (it.event.trim_start_matches(EXEMPTION), self.seeds_with(it.event));
@@ -186,7 +191,7 @@ impl Arguments {
                 return Some(Err(error));
             }
             let report = server::run(&plan, self.log.then_some(|line| eprintln!("{line}")));
-            // The summary of a long batch may be an hour away.
+            // Report the failure at once, because the summary of a long batch may be an hour away.
             if let Some(violation) = report.violation.as_ref().filter(|_| self.keep_going) {
                 eprintln!("{} fails: {}", violation.check, self.replay(seed, preset));
             }
@@ -213,7 +218,8 @@ impl Arguments {
         if self.encrypted { plan.encrypted() } else { plan }
     }
 
-    /// Returns the exit code. `usual` is the preset of the subcommand.
+    /// Runs the batch, prints its results, and returns the exit code. `usual` is the subcommand's
+    /// default preset.
     pub(crate) fn run(&self, usual: Preset) -> Result<u8> {
         let Self { seed: first, seeds, .. } = *self;
         ensure!(seeds > 0, "--seeds 0: at least one seed is needed");
@@ -222,7 +228,8 @@ impl Arguments {
             "--seed {first} --seeds {seeds}: beyond the last seed"
         );
         if let Some(path) = &self.trace {
-            // A file that cannot be written is reported before the run, and one that exists is kept until after it.
+            // Report an unwritable file before the run. Open it for appending, so that an existing
+            // file keeps its content until the run is over.
             let opened = std::fs::File::options().create(true).append(true).open(path);
             opened.with_context(|| format!("cannot write {}", path.display()))?;
         }
@@ -311,7 +318,7 @@ impl Arguments {
         Ok(code)
     }
 
-    /// The command that runs one seed again.
+    /// Returns the command line that reruns one seed.
     fn replay(&self, seed: u64, preset: Preset) -> String {
         let mut words = vec![format!("{} server --seed {seed} --seeds 1", crate::program())];
         words.extend(
@@ -324,7 +331,7 @@ impl Arguments {
         words.join(" ")
     }
 
-    /// Shrinks a plan if it fails, and draws it.
+    /// Shrinks a plan if it fails, and returns a description of the plan with a diagram of its run.
     fn story_of(&self, plan: &Plan) -> Result<String> {
         let runs_max = if self.log { 0 } else { self.shrink_runs };
         let (plan, mut story) = (server::shrink(plan, runs_max), String::new());

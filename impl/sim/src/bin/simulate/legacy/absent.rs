@@ -11,7 +11,8 @@ use std::process::{Command, Stdio};
 pub(crate) fn run(_: &Arguments) -> Result<u8> {
     let checkout = env!("CARGO_MANIFEST_DIR");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // Some build scripts run again when these variables change, and everything above them is compiled again.
+    // Remove the variables that Cargo set for this process. A change in them would rerun some build
+    // scripts, and recompile everything that depends on those crates.
     for (name, _) in env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| name.to_string_lossy().starts_with(it))
         {

@@ -10,7 +10,7 @@ use ringleader_trace::diagram;
 use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
-/// A batch this large must have seen every kind of fault.
+/// A batch with at least this many seeds must inject every kind of fault.
 const EVERY_FAULT_SEEDS: u64 = 500;
 
 /// The combined result of many seeds.
@@ -85,7 +85,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<u8> {
 }
 
 impl Arguments {
-    /// The command that runs one seed again.
+    /// Returns the command line that reruns one seed.
     fn replay(&self, seed: u64) -> String {
         let unless = |name: &str, value: u32, usual: u32| {
             if value == usual { String::new() } else { format!(" --{name} {value}") }
@@ -96,7 +96,7 @@ impl Arguments {
         format!("{program} --seed {seed} --seeds 1{operations}{faults}")
     }
 
-    /// Shrinks a failing run and draws it.
+    /// Shrinks a failing run, and draws a diagram of its last steps.
     fn story_of(&self, seed: u64, size: Size) -> Result<output::Story> {
         eprintln!("seed {seed} fails; shrinking it");
         let (plan, report) = shrink(&Plan::of_seed(seed, size), self.shrink_runs);

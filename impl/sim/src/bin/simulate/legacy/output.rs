@@ -1,4 +1,4 @@
-//! Verdicts as text and as JSON.
+//! Prints verdicts as text and as JSON.
 
 use super::Batch;
 use anyhow::Result;
@@ -6,14 +6,14 @@ use ringleader_sim::{FaultKind, Plan, Report};
 use serde_json::{Value, json};
 use std::io::Write;
 
-/// What happened in a run.
+/// The explanation of a run: a diagram of its last steps and, if it failed, its shrunk plan.
 pub(crate) struct Story {
     /// The shrunk plan of a failing seed.
     pub(crate) plan: Option<Plan>,
     pub(crate) diagram: String,
 }
 
-/// Events per second and thread.
+/// Returns the number of events that each thread processed per second.
 #[expect(clippy::cast_precision_loss, reason = "a rate needs no more digits than that")]
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate")]
 fn events_per_second(batch: &Batch) -> u64 {
