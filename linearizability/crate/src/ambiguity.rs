@@ -1,8 +1,8 @@
-//! What a legal verdict may hide: reads that more than one write can explain.
+//! Counts the reads that more than one write can explain, because they weaken a legal verdict.
 //!
-//! Where values are not distinct, a stale read has to find only *some* write of its value that is
-//! not over yet, and one of unknown outcome never is. The verdict *legal* is then correct but
-//! weak, so it comes with a warning.
+//! If several writes write the same value, a stale read passes the check as long as *some* write of
+//! that value may still take effect. A write of unknown outcome may take effect at any later time.
+//! The verdict *legal* is then correct but weak, so it comes with a warning.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -14,19 +14,21 @@ use crate::models::cell::CellAction;
 use crate::models::key_value::{KeyValueAction, KeyValueCall};
 use crate::token::Token;
 
-/// How much of a history could hide stale reads.
+/// Counts of the reads in a history that could be stale without the check noticing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ambiguity {
-    /// Reads, and other operations that tell a value, whose outcome is known.
+    /// The number of operations of known outcome that observed a value, whether or not they are
+    /// plain reads.
     pub reads: usize,
-    /// How many of them saw a value that several writes had begun to write by then.
+    /// The number of reads that saw a value which several writes had begun to write by the time the
+    /// read returned.
     pub ambiguous: usize,
-    /// How many of those could have seen one of unknown outcome.
+    /// The number of ambiguous reads that could have seen a write of unknown outcome.
     pub unknown: usize,
 }
 
 impl Ambiguity {
-    /// A sentence for people; nothing if nothing is hidden.
+    /// Returns a warning for the user, or `None` if no read is ambiguous.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         (self.ambiguous > 0).then(|| {
@@ -39,7 +41,7 @@ impl Ambiguity {
         })
     }
 
-    /// Looks at the cells of a history.
+    /// Counts the ambiguous reads in a history of cell operations.
     #[must_use]
     pub fn of_cells(history: &[Operation<CellAction>]) -> Self {
         Self::of(
@@ -49,7 +51,8 @@ impl Ambiguity {
         )
     }
 
-    /// Looks at the texts of a history: appends of one text to one key count, whether or not they are read.
+    /// Counts the ambiguous reads in a history of operations on strings. A read is ambiguous if its
+    /// result contains a text that was written or appended to its key more than once.
     #[must_use]
     pub fn of_texts(history: &[Operation<KeyValueAction>]) -> Self {
         let written = |action: &KeyValueAction| match &action.call {
@@ -85,12 +88,14 @@ impl Ambiguity {
         wrote: impl Fn(&A) -> Option<(Token, Token)>,
         saw: impl Fn(&A) -> Option<(Token, Token)>,
     ) -> Self {
-        // Values are mostly distinct, and sorting their hashes shows that much faster than a table.
+        // In most histories all values are distinct. Sorting their hashes shows this much faster
+        // than building a hash table.
         let written = history.iter().filter_map(|operation| wrote(&operation.action));
         let mut hashes: Vec<u64> = written.map(|it| FxBuildHasher.hash_one(it)).collect();
         hashes.sort_unstable();
         let repeats = hashes.windows(2).any(|pair| pair[0] == pair[1]);
-        // For each value: when its first two writes began, and when the first of unknown outcome did.
+        // For each key and value, the invocation times of its first write, its second write, and
+        // its first write of unknown outcome.
         let mut writes: FxHashMap<(Token, Token), [u64; 3]> = FxHashMap::default();
         for operation in history.iter().take_while(|_| repeats) {
             let Some(written) = wrote(&operation.action) else { continue };

@@ -1,5 +1,6 @@
-//! Decides a whole history: splits it by key, narrows each part, searches all with fair budgets,
-//! and puts the linearizations together.
+//! Decides whether a whole history is linearizable. Splits the history by key, lets the model
+//! narrow each part, searches all parts with a fair share of the budget, and merges their
+//! linearizations.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -19,11 +20,12 @@ use crate::zone::{Finding, Zones};
 /// How much work a check may do.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// Model steps for each key.
+    /// The maximum number of model steps for each key.
     pub steps: u64,
-    /// Wall time.
+    /// The limit on wall-clock time.
     pub time: Option<Duration>,
-    /// Bytes that the searches may hold at once, beyond the history itself.
+    /// The maximum number of bytes that the searches may hold at once, in addition to the history
+    /// itself.
     pub memory: Option<u64>,
     /// How many keys are searched at the same time.
     pub threads: NonZeroUsize,
@@ -32,7 +34,8 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// As long as it takes, on one thread; the memory for witnesses stays bounded.
+    /// Returns a budget without limits, on one thread. The memory used for witnesses is still
+    /// bounded.
     #[must_use]
     pub const fn unlimited() -> Self {
         Self {
@@ -44,116 +47,123 @@ impl Budget {
         }
     }
 
-    /// At most that many model steps for each key.
+    /// Returns a budget of at most `steps` model steps for each key.
     #[must_use]
     pub const fn steps(steps: u64) -> Self {
         Self { steps, ..Self::unlimited() }
     }
 
-    /// At most that long.
+    /// Returns a budget that limits only the wall-clock time.
     #[must_use]
     pub const fn time(time: Duration) -> Self {
         Self { time: Some(time), ..Self::unlimited() }
     }
 
-    /// The same with at most that many bytes held by the searches.
+    /// Limits the memory held by the searches to `bytes`.
     #[must_use]
     pub const fn with_memory(self, bytes: u64) -> Self {
         Self { memory: Some(bytes), ..self }
     }
 
-    /// The same with these rules only.
+    /// Restricts the search to the given rules.
     #[must_use]
     pub const fn with_rules(self, rules: Rules) -> Self {
         Self { rules, ..self }
     }
 
-    /// The same on that many threads.
+    /// Sets the number of threads.
     #[must_use]
     pub const fn with_threads(self, threads: NonZeroUsize) -> Self {
         Self { threads, ..self }
     }
 }
 
-/// The same budget with what is left of its time.
+/// Returns `budget` with the time since `start` deducted.
 pub(crate) fn since(budget: &Budget, start: Instant) -> Budget {
     Budget { time: budget.time.map(|time| time.saturating_sub(start.elapsed())), ..*budget }
 }
 
-/// What a check cost.
+/// The resources that a check used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// Model steps, over all keys and rounds.
+    /// The number of model steps, summed over all keys and rounds.
     pub steps: u64,
-    /// The most bytes that the searches held at once, as far as they count them.
+    /// The peak number of bytes that the searches held at once, according to their own accounting.
     pub peak_bytes: u64,
 }
 
-/// What became known about a history.
+/// The result of checking a history, with its evidence.
 #[derive(Clone, Debug)]
 pub enum Verdict<M: Model> {
-    /// It is linearizable.
+    /// The history is linearizable.
     Legal(Legal),
-    /// It is not.
+    /// The history is not linearizable.
     Illegal(Illegal<M>),
     /// The budget ran out.
     Undecided(Undecided<M>),
 }
 
-/// The evidence for *legal*.
+/// The evidence for a legal verdict: a linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Legal {
-    /// Positions in the history: every operation that surely happened, and those unknown ones that
-    /// are taken to have happened, in the order in which they took effect.
+    /// The positions in the history of the operations, in the order in which they took effect.
+    /// Includes every operation that certainly happened, and those of unknown outcome that the
+    /// linearization assumes to have happened.
     pub order: Vec<usize>,
 }
 
 /// Where a history stops being legal.
 #[derive(Clone, Debug)]
 pub struct Illegal<M: Model> {
-    /// The key.
+    /// The key whose operations are not linearizable.
     pub key: M::Key,
     /// Positions in the history of the operations on that key.
     pub partition: Vec<usize>,
-    /// The position of the operation whose return no order of the operations before it survives.
+    /// The position of the failing operation: no order of the operations up to its return is legal.
     pub position: usize,
-    /// The states possible just before that return; none if it was decided without a search.
+    /// The states that were possible just before the failing operation returned. Empty if the
+    /// verdict was reached without a search.
     pub states: Vec<M::State>,
 }
 
 /// Where a check gave up.
 #[derive(Clone, Debug)]
 pub struct Undecided<M: Model> {
-    /// The key.
+    /// The key that could not be decided.
     pub key: M::Key,
     /// The position of the operation whose return could not be decided.
     pub position: usize,
-    /// What ran out.
+    /// The resource that ran out.
     pub reason: Shortage,
 }
 
-/// Model steps for each partition in the first round; each later round gives more.
+/// The limit on model steps for each partition in the first round. Each later round has a higher
+/// limit.
 const FIRST_ROUND_STEPS: u64 = 1 << 16;
 
-/// What is kept of each operation besides its copy: its position, and its place in the order.
+/// The bytes needed for each operation in addition to its copy: its position, and its place in the
+/// order.
 const BYTES_PLACED: usize = 32;
 
-/// By how much: restarting costs a seventh of the whole, at most.
+/// The factor by which the step limit grows in each round. Every round restarts the search, and
+/// with this factor the earlier rounds add at most one seventh to the cost.
 const ROUND_GROWTH: u64 = 8;
 
-/// One key of a history.
+/// The operations on one key of a history.
 struct Partition<M: Model> {
     key: M::Key,
-    /// Narrowed; each index is the position in the history.
+    /// The operations, after the model has narrowed them. The `index` of each is its position in
+    /// the history.
     operations: Vec<Operation<M::Action>>,
 }
 
-/// Model steps for a key with an answer that no state allows. It is illegal without a search, which only
-/// looks for a return before that one which nothing survives.
+/// The step limit for a key that has a response which no state allows. Such a key is known to be
+/// illegal without a search. The search only tries to find an earlier return at which the history
+/// already fails.
 const CONTRADICTED_STEPS: u64 = 1 << 20;
 
 impl<M: Model> Partition<M> {
-    /// The first return, by its position, with an answer that no state allows.
+    /// Returns the position of the earliest-returning operation whose response no state allows.
     fn contradiction(&self, model: &M) -> Option<usize> {
         let known = self.operations.iter().enumerate().filter(|(_, it)| it.is_known());
         known
@@ -165,15 +175,15 @@ impl<M: Model> Partition<M> {
 
 /// Decides whether `history` is linearizable.
 ///
-/// The order of the slice means nothing, the indexes of its operations neither; positions in the
-/// verdict are positions in the slice. An interval that ends before it starts is not a valid
-/// operation and panics in debug builds; a [`Builder`](crate::history::Builder) never makes one.
+/// The order of the slice and the `index` of each operation are ignored. Positions in the verdict
+/// refer to the slice. An operation whose interval ends before it starts is invalid and causes a
+/// panic in debug builds. A [`Builder`](crate::history::Builder) never produces such an operation.
 #[must_use]
 pub fn check<M: Model>(history: &[Operation<M::Action>], model: &M, budget: &Budget) -> Verdict<M> {
     check_and_count(history, model, budget).0
 }
 
-/// Like [`check`], and says what it cost.
+/// Like [`check`], but also returns the cost of the check.
 #[must_use]
 pub fn check_and_count<M: Model>(
     history: &[Operation<M::Action>],
@@ -220,9 +230,9 @@ pub fn check_and_count<M: Model>(
 pub enum Ruling {
     /// The history is linearizable.
     Legal,
-    /// It is not.
+    /// The history is not linearizable.
     Illegal,
-    /// The budget ran out; this was short.
+    /// The budget ran out. The payload is the resource that was exhausted.
     Undecided(Shortage),
 }
 
@@ -275,9 +285,12 @@ pub fn check_by_search<M: Model>(
     search_and_count(history, model, budget).0
 }
 
-/// The position of the first operation of `part`, all of one key, whose return nothing survives,
-/// and the states that were possible just before, all in the model's own terms; nothing if `part`
-/// is legal or `steps` model steps are too few.
+/// Finds the first operation of `part` at whose return no legal order remains. All operations of
+/// `part` must have the same key.
+///
+/// Returns that operation's position and the states that were possible just before its return, as
+/// the model's own states. Returns `None` if `part` is legal, or if `steps` model steps are not
+/// enough.
 #[must_use]
 pub fn states_before_failure<M: Model>(
     part: &[Operation<M::Action>],
@@ -297,7 +310,8 @@ fn search_and_count<M: Model>(
     model: &M,
     budget: &Budget,
 ) -> (Verdict<M>, Cost) {
-    // Reported before allocating: copies of the operations and what is placed of them.
+    // If the copies of the operations and their places in the order would exceed the memory limit,
+    // report that before allocating them.
     let copies = history.len() * (size_of::<Operation<M::Action>>() + BYTES_PLACED);
     if let Some(first) = history.first()
         && budget.memory.is_some_and(|limit| limit < copies as u64)
@@ -314,10 +328,10 @@ fn search_and_count<M: Model>(
     (verdict.unwrap_or_else(|| Verdict::Legal(in_order(placed))), cost)
 }
 
-/// The linearization of a history whose operations all have their moment.
+/// Builds the linearization of a history from the linearization point of each operation.
 ///
-/// Each lies in its operation's interval, so sorting by it (stably: within a key the order is
-/// already right) respects real time across keys.
+/// Each point lies within its operation's interval, so sorting by the points respects real time
+/// across keys. The sort is stable, because the order within each key is already right.
 fn in_order(mut placed: Vec<(u64, usize)>) -> Legal {
     sort::by_first(&mut placed);
     Legal { order: placed.into_iter().map(|(_, position)| position).collect() }
@@ -327,10 +341,11 @@ fn widen(placed: Vec<(u64, u32)>) -> Vec<(u64, usize)> {
     placed.into_iter().map(|(point, at)| (point, at as usize)).collect()
 }
 
-/// The evidence against a key that zones found illegal: the first return that nothing survives.
+/// Builds the evidence for a key that the zone check found illegal, by finding the first return at
+/// which no legal order remains.
 ///
-/// Histories that end earlier are legal for longer: what is possible with all operations up to a
-/// moment is possible with fewer.
+/// Binary search works because linearizability is prefix-closed: if the history up to some moment
+/// is legal, so is every shorter prefix.
 fn illegal_by_zones<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
@@ -357,9 +372,9 @@ fn illegal_by_zones<M: Model>(
     Illegal { key, partition, position, states: Vec::new() }
 }
 
-/// Searches key by key, in rounds of growing budgets: one key that is hard to decide must not keep
-/// the others waiting, of which one may be illegal. Adds to `placed` what is legal; nothing if all
-/// is.
+/// Searches the keys in rounds with growing step limits, so that a key that is hard to decide does
+/// not delay the others, one of which may be illegal. Appends the linearizations of the legal keys
+/// to `placed`. The returned verdict is `None` if all keys are legal.
 fn search_partitions<M: Model>(
     history: &[Operation<M::Action>],
     mut open: Vec<Partition<M>>,
@@ -385,7 +400,7 @@ fn search_partitions<M: Model>(
         let mut undecided = None;
         let mut left = Vec::new();
         let mut illegal: Option<Illegal<M>> = None;
-        // Some may not have been searched, once one was found illegal.
+        // Once a key is found illegal, the remaining keys are not searched and have no outcome.
         for (partition, found) in open.into_iter().zip(outcomes) {
             let Some((outcome, spent)) = found else { continue };
             cost.steps += spent;
@@ -431,7 +446,7 @@ fn search_partitions<M: Model>(
 
 /// One pass over all keys that are not decided yet.
 struct Round<'a> {
-    /// For each key.
+    /// The step limit for each key.
     steps: u64,
     deadline: Option<Instant>,
     threads: usize,
@@ -439,7 +454,7 @@ struct Round<'a> {
     meter: &'a Meter,
 }
 
-/// What became of a key, and the model steps that took; nothing if it was not looked at.
+/// The outcome for a key and the number of model steps used, or `None` if the key was not searched.
 type Found<M> = Option<(Outcome<<M as Model>::State>, u64)>;
 
 impl Round<'_> {
@@ -500,7 +515,7 @@ fn partitions<M: Model>(
     narrow: bool,
     is_wanted: &dyn Fn(&M::Key) -> bool,
 ) -> Vec<Partition<M>> {
-    // The keys as they are met, and how many operations each has.
+    // The keys in order of first appearance, with the number of operations on each.
     let mut numbers: BTreeMap<M::Key, usize> = BTreeMap::new();
     let mut keys: Vec<(M::Key, usize)> = Vec::new();
     let mut current = 0;
@@ -553,8 +568,9 @@ fn positions<M: Model>(history: &[Operation<M::Action>], model: &M, key: &M::Key
     (0..history.len()).filter(of_key).collect()
 }
 
-/// Decides by the quick search for short histories of one register; nothing if it gives up. For tests of
-/// that search: [`check`] uses it where it can.
+/// Decides using only the quick search for short histories of one register, and returns `None` if
+/// that search gives up. Public so that tests can call the quick search directly. [`check`] uses it
+/// automatically where it applies.
 #[must_use]
 pub fn check_quickly<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Verdict<M>> {
     if history.len() > quick::OPERATIONS_MAX {
@@ -570,8 +586,9 @@ pub fn check_quickly<M: Model>(history: &[Operation<M::Action>], model: &M) -> O
     })
 }
 
-/// Decides by zones alone; nothing if the history does not belong to their class, or not enough.
-/// For tests of the zones: [`check`] uses them where it can.
+/// Decides using only the zone check, and returns `None` if that check does not apply to the whole
+/// history. Public so that tests can call the zone check directly. [`check`] uses it automatically
+/// where it applies.
 #[must_use]
 pub fn check_by_zones<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Verdict<M>> {
     let meter = Meter::new(None);

@@ -1,4 +1,4 @@
-//! A history, its model and its formatter without their types.
+//! Type-erased views of a history, its model and its formatter.
 //!
 //! Shrinking, explaining and drawing run once per verdict. They use these traits, so they are compiled once
 //! instead of once per model. An action is named by its operation's position in the history, and a state by
@@ -12,13 +12,14 @@ use crate::history::Operation;
 use crate::model::{Access, Model, Nature};
 use crate::numbering::Numbering;
 
-/// An operation whose action is a position in the history. Its interval may be cut.
+/// An operation whose action is represented by a position in the history. Its interval may have
+/// been truncated.
 pub(crate) type ErasedOperation = Operation<usize>;
 
-/// The number of the initial state.
+/// The number that identifies the initial state.
 pub(crate) const INITIAL: u32 = 0;
 
-/// A [`Verdict`] on a part of the history. Positions are those in the part.
+/// A [`Verdict`] on a part of the history. Positions are relative to that part.
 pub(crate) enum Checked {
     Legal(Vec<usize>),
     Illegal(usize),
@@ -40,7 +41,8 @@ pub(crate) trait ErasedModel: Sync {
     fn first_failure(&self, part: &[ErasedOperation], steps: u64) -> Option<usize>;
 }
 
-/// The operations at these positions. One that returned after `cut` counts as unknown.
+/// Returns the operations at `positions`. An operation that returned after `cut` is given an
+/// unknown outcome.
 pub(crate) fn part(model: &dyn ErasedModel, positions: &[usize], cut: u64) -> Vec<ErasedOperation> {
     let at_cut = |at: &usize| {
         let operation = model.operation(*at);
@@ -91,7 +93,7 @@ impl<'a, M: Model> Typed<'a, M> {
         operation.with_action(self.action(operation.action).clone())
     }
 
-    /// The operations with their own actions.
+    /// Converts erased operations back to operations with the model's own actions.
     pub(crate) fn restore_all(&self, part: &[ErasedOperation]) -> Vec<Operation<M::Action>> {
         let mut restored = Vec::with_capacity(part.len());
         for operation in part {

@@ -1,5 +1,5 @@
-//! Tells a person why a history is illegal: the few operations that show it, in words and as a
-//! picture with a lane for each process.
+//! Explains why a history is illegal. Shows the few operations that prove it, both in words and as
+//! a picture with one lane for each process.
 
 use std::fmt::Write as _;
 
@@ -34,27 +34,29 @@ pub use self::{
 
 /// Formats a model's operations, states and keys for explanations.
 pub trait ModelFormatter<M: Model> {
-    /// `put 7`, `get -> 7`.
+    /// Formats an operation, for example as `put 7` or `get -> 7`.
     fn action(&self, operation: &Operation<M::Action>) -> String;
-    /// `7`, `absent`.
+    /// Formats a state, for example as `7` or `absent`.
     fn state(&self, state: &M::State) -> String;
-    /// `k1`.
+    /// Formats a key, for example as `k1`.
     fn key(&self, key: &M::Key) -> String;
-    /// Whether what `reader` saw is what `writer` wrote. For models where what is seen has many
-    /// writers nothing is.
+    /// Returns whether `reader` saw the value that `writer` wrote. The default is false, which
+    /// suits models in which an observed value is the result of many writes.
     fn is_source(&self, _reader: &M::Action, _writer: &M::Action) -> bool {
         false
     }
-    /// For a register, the one value on which the action is legal.
+    /// Returns the only value that a register must hold for the action to be legal, if there is
+    /// such a value.
     fn needed(&self, _action: &M::Action) -> Option<String> {
         None
     }
-    /// For a register, the value with which the action replaces the one before.
+    /// Returns the value with which the action overwrites a register's previous value, if it does
+    /// so.
     fn written(&self, _action: &M::Action) -> Option<String> {
         None
     }
-    /// Whether an explanation may list the possible states: false if the model stands for several
-    /// states of the real object by one.
+    /// Returns whether an explanation may list the possible states. Should be false if one state of
+    /// the model represents several states of the real object.
     fn lists_states(&self) -> bool {
         true
     }
@@ -63,14 +65,15 @@ pub trait ModelFormatter<M: Model> {
 /// Formats cells.
 #[derive(Clone, Copy, Debug)]
 pub struct CellFormatter<'a> {
-    /// What operations are called.
+    /// The names of the operations.
     pub vocabulary: Vocabulary,
-    /// What tokens are called.
+    /// The text of each token.
     pub names: &'a Names,
 }
 
 impl CellFormatter<'_> {
-    /// A value; a text that could be taken for something else is quoted.
+    /// Formats a value, and quotes a text that could be mistaken for a marker such as `nil` or
+    /// `absent`.
     fn word(&self, token: crate::Token) -> String {
         match self.names.text(token) {
             Some(text @ ("" | "absent" | "nil" | "?")) => format!("{text:?}"),
@@ -142,7 +145,7 @@ impl ModelFormatter<Cell> for CellFormatter<'_> {
 /// Formats key-value pairs.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyValueFormatter<'a> {
-    /// What keys are called.
+    /// The text of each key's token.
     pub names: &'a Names,
 }
 
@@ -170,14 +173,14 @@ impl ModelFormatter<KeyValue> for KeyValueFormatter<'_> {
     }
 }
 
-/// A counterexample for a person.
+/// A human-readable explanation of a counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// One sentence: what is impossible.
+    /// One sentence that says which operation is impossible.
     pub summary: String,
-    /// The whole story, several lines.
+    /// The full explanation, on several lines.
     pub prose: String,
-    /// Lanes per process, several lines.
+    /// A text diagram with one lane for each process.
     pub picture: String,
 }
 
@@ -190,14 +193,16 @@ impl Explanation {
     }
 }
 
-/// Enough for any part that a person would read.
+/// The step limit for locating the failing operation. It is enough for any counterexample that is
+/// short enough to read.
 const STEPS_FOR_FAILURE: u64 = 1 << 18;
 
-/// The most characters of an operation that the picture shows.
+/// The maximum number of characters that the picture shows of an operation's label.
 const LABEL_WIDTH: usize = 72;
 
-/// Explains why `part`, all of one key, is illegal; nothing if it is not, or if the budget is too small
-/// to tell. What it says about possible values holds for `part` alone, and says so.
+/// Explains why `part` is illegal. All operations of `part` must have the same key. Returns `None`
+/// if `part` is legal, or if the budget is too small to decide. Statements about possible values
+/// hold only for `part`, and the text says so.
 #[must_use]
 pub fn explain<M: Model>(
     part: &[Operation<M::Action>],
@@ -212,8 +217,9 @@ pub fn explain<M: Model>(
     Some(explain_in(None, &part, faults, (&typed, &formatter), budget)?.0)
 }
 
-/// As [`explain`]. Given `partition`, the positions of all operations on the key, it speaks of the whole
-/// history. Also returns the position in `part` of the operation that fails.
+/// Like [`explain`], but also returns the position in `part` of the failing operation. If
+/// `partition`, the positions of all operations on the key, is given, the explanation describes the
+/// whole history.
 pub(crate) fn explain_in(
     partition: Option<&[usize]>,
     part: &[ErasedOperation],
@@ -222,7 +228,8 @@ pub(crate) fn explain_in(
     budget: &Budget,
 ) -> Option<(Explanation, usize)> {
     let Checked::Illegal(illegal) = model.check(part, budget) else { return None };
-    // Searched once more without narrowing, which can give an unknown operation a return.
+    // Search again without narrowing, because narrowing can assign a return time to an operation of
+    // unknown outcome.
     let position = model.first_failure(part, STEPS_FOR_FAILURE).unwrap_or(illegal);
     let whole = partition.map(|partition| Whole {
         operations: erased::part(model, partition, u64::MAX),
@@ -256,8 +263,9 @@ fn add_line(text: &mut String, operation: &Operation<String>) {
         writeln!(text, "line {index:<6} process {process:<4} {invoked} .. {returned}  {action}");
 }
 
-/// An illegal finding from its key, the positions and descriptions of its operations, which of those
-/// fails, and its summary and prose.
+/// Builds an illegal finding for `key`. The other arguments are the positions and descriptions of
+/// the counterexample's operations, the index of the failing one among them, and the summary and
+/// prose.
 pub(crate) fn excerpt(
     key: String,
     (positions, part): (Vec<usize>, &[Operation<String>]),
@@ -279,14 +287,14 @@ pub(crate) fn excerpt(
     }
 }
 
-/// `a, b and c`.
+/// Joins items in the form `a, b and c`, with the given conjunction.
 pub(crate) fn enumerate(items: impl IntoIterator<Item = String>, conjunction: &str) -> String {
     let mut items: Vec<String> = items.into_iter().collect();
     let last = items.pop().unwrap_or_default();
     if items.is_empty() { last } else { format!("{} {conjunction} {last}", items.join(", ")) }
 }
 
-/// A text, cut off after `width` characters.
+/// Truncates a text after `width` characters.
 pub(crate) fn abbreviate(text: &str, width: usize) -> String {
     match text.char_indices().nth(width) {
         Some((end, _)) => format!("{} ..", &text[..end]),
@@ -294,12 +302,12 @@ pub(crate) fn abbreviate(text: &str, width: usize) -> String {
     }
 }
 
-/// Whether a fault touched the time from `start` to `end`.
+/// Returns whether a fault overlaps the interval from `start` to `end`.
 fn overlaps(fault_start: u64, fault_end: u64, start: u64, end: u64) -> bool {
     fault_start <= end && fault_end >= start
 }
 
-/// A fault from its start to its end.
+/// The interval during which a fault was in effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Band {
     pub(crate) label: String,
@@ -307,7 +315,7 @@ pub(crate) struct Band {
     pub(crate) end: u64,
 }
 
-/// Pairs the starts and ends of faults; what never ended lasts.
+/// Pairs the start of each fault with its end. A fault without an end lasts forever.
 pub(crate) fn bands(faults: &[Fault]) -> Vec<Band> {
     let mut bands: Vec<Band> = Vec::new();
     for fault in faults {

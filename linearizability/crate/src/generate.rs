@@ -1,8 +1,8 @@
-//! Makes random histories of cells: legal by construction, or illegal by one planted violation
-//! that is certain whatever a search says.
+//! Generates random histories of operations on cells. A history is either legal by construction, or
+//! illegal because of one planted violation that can be proved without a search.
 //!
-//! Operations have random intervals and take effect at a random moment of them, in that order, on
-//! one copy of the data. Half of the unknown ones take effect.
+//! Each operation gets a random interval, and takes effect on a single copy of the data at a random
+//! moment within that interval. Half of the operations of unknown outcome take effect.
 
 use std::collections::BTreeMap;
 
@@ -11,26 +11,26 @@ use crate::history::Operation;
 use crate::models::cell::{CellAction, CellCall, CellValue, Condition, PutIfOutcome};
 use crate::token::Token;
 
-/// What the history is to look like.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Shape {
-    /// Which operations it has.
+    /// The kinds of operation to generate.
     pub vocabulary: Vocabulary,
-    /// How many operations.
+    /// The number of operations.
     pub operations: usize,
-    /// How many clients; each has one operation open at a time, nearly always.
+    /// The number of clients. Each has one open operation at a time, and is almost never idle.
     pub clients: u32,
-    /// How many keys.
+    /// The number of keys.
     pub keys: u32,
     /// The share of operations whose outcome is unknown, from 0 to 1.
     pub unknown: f64,
-    /// How many values there are; nothing if all that are written are distinct.
+    /// The number of different values, or `None` if every written value is distinct.
     pub values: Option<u32>,
-    /// Where the random numbers begin.
+    /// The seed of the random number generator.
     pub seed: u64,
 }
 
-/// What can be planted.
+/// A kind of violation that can be planted in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// A read of a value that was overwritten before the read began.
@@ -41,7 +41,7 @@ pub enum Violation {
     FutureRead,
 }
 
-/// A history, and what is wrong with it.
+/// A generated history, and the location of its planted violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Generated {
     /// The operations in the order of invocation.
@@ -62,12 +62,12 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Below `bound`, which is not 0.
+    /// Returns a random number less than `bound`, which must not be 0.
     fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// True in that share of cases.
+    /// Returns true with probability `share`.
     fn chance(&mut self, share: f64) -> bool {
         #[expect(clippy::cast_precision_loss, reason = "53 bits are exact")]
         let drawn = (self.next() >> 11) as f64 / (1_u64 << 53) as f64;
@@ -88,16 +88,16 @@ struct Plan {
     happens: bool,
 }
 
-/// How long an operation takes at most, in ticks.
+/// The maximum duration of an operation, in ticks.
 const LENGTH_MAX: u64 = 1_000;
 
-/// How long a client waits at most before its next one.
+/// The maximum pause between two operations of a client, in ticks.
 const PAUSE_MAX: u64 = 50;
 
 /// Makes a legal history.
 ///
 /// # Panics
-/// If there is no client, no key, or no value.
+/// Panics if `shape` has zero clients, keys or values.
 #[must_use]
 pub fn generate(shape: &Shape) -> Vec<Operation<CellAction>> {
     assert!(shape.clients > 0 && shape.keys > 0 && shape.values != Some(0), "{shape:?}");
@@ -115,7 +115,8 @@ pub fn generate(shape: &Shape) -> Vec<Operation<CellAction>> {
 }
 
 fn plan(shape: &Shape, random: &mut Random) -> Vec<Plan> {
-    // The client that is free first goes next: by its time, then by its number.
+    // The clients, ordered by the time at which they become free and then by number. The first one
+    // invokes the next operation.
     let mut free: std::collections::BTreeSet<(u64, u64)> =
         (0..u64::from(shape.clients)).map(|client| (0, client)).collect();
     let mut plans = Vec::with_capacity(shape.operations);
@@ -142,7 +143,8 @@ fn plan(shape: &Shape, random: &mut Random) -> Vec<Plan> {
     plans
 }
 
-/// Half reads; the rest are writes of the kinds that the vocabulary has.
+/// Executes a planned operation on `cells`. Half of all operations are reads, and the rest are the
+/// kinds of write that the vocabulary has.
 fn execute(
     plan: &Plan,
     vocabulary: Vocabulary,
@@ -169,7 +171,8 @@ fn execute(
             }
         }
         (98.., Vocabulary::CasRegister) => {
-            // Refused, unless a few values make it meet its own.
+            // This `cas` expects its own new value, so it is refused unless values repeat and the
+            // cell happens to hold that value.
             conditional(Condition::Equals(value), found == Some(value))
         }
         _ => (CellCall::Put { value }, Some(value)),
@@ -185,9 +188,10 @@ fn execute(
     Operation { process: plan.process, action, invoked: plan.invoked, returned, index: 0 }
 }
 
-/// Changes one read so that the history is certainly illegal; nothing if no read can be changed so.
+/// Changes one read so that the history is certainly illegal. Returns `None` if no read is
+/// suitable.
 ///
-/// What makes it certain is [`is_certain`], which looks at the writes of the value only.
+/// The proof that the history is illegal comes from [`is_certain`], which only examines the writes.
 #[must_use]
 pub fn plant(
     mut operations: Vec<Operation<CellAction>>,
@@ -205,7 +209,7 @@ pub fn plant(
     for (at, operation) in operations.iter().enumerate() {
         by_key.entry(operation.action.key).or_default().push(at);
     }
-    // Somewhere in the middle first; a stale read needs something before it.
+    // Start at a random read and not at the first one, because a stale read needs earlier writes.
     let start = usize::try_from(random.below(reads.len().max(1) as u64)).unwrap_or(0);
     for read in reads[start..].iter().chain(reads[..start].iter().rev()).copied() {
         let of_key = &by_key[&operations[read].action.key];
@@ -220,7 +224,8 @@ pub fn plant(
     None
 }
 
-/// Values whose reading might be a violation of that kind, likely ones first.
+/// Returns values that might cause this kind of violation if the read returned them, the most
+/// likely ones first.
 fn candidates(
     operations: &[Operation<CellAction>],
     of_key: &[usize],
@@ -253,11 +258,12 @@ fn candidates(
     }
 }
 
-/// Whether a read of `value` at `read` is certainly illegal: no write of it is left that the read
-/// could have seen. Each one began after the read had ended, or was followed, strictly in real
-/// time, by another write that surely took effect and that the read strictly followed.
+/// Returns whether it is certainly illegal for the operation at position `read` to return `value`.
+/// This is the case if the read cannot have seen any write of that value. Each such write must
+/// either have begun after the read ended, or have been overwritten: another write that certainly
+/// took effect lies strictly between it and the read in real time.
 ///
-/// This knows nothing of searches: it is the second opinion on what is planted.
+/// This function does not use the search, so it is an independent check of a planted violation.
 #[must_use]
 pub fn is_certain(
     operations: &[Operation<CellAction>],
@@ -266,7 +272,8 @@ pub fn is_certain(
     value: Token,
 ) -> bool {
     let read = &operations[read];
-    // The overwriting writes of other values before the read: only the one invoked last matters.
+    // Find the writes of other values that returned before the read. Only the one that was invoked
+    // last matters.
     let overwriting = of_key
         .iter()
         .map(|at| &operations[*at])

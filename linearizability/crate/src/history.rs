@@ -5,23 +5,24 @@ use rustc_hash::FxHashMap;
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation<A> {
-    /// The client process that asked.
+    /// The client process that invoked the operation.
     pub process: u64,
-    /// What was asked and what was seen.
+    /// The request and its observed result.
     pub action: A,
-    /// When it was invoked.
+    /// The time of the invocation.
     pub invoked: u64,
-    /// When it returned; nothing if its outcome is unknown: it may have taken effect at any time
-    /// since its invocation, or may yet, or never.
+    /// The time of the return, or `None` if the outcome is unknown. An operation of unknown outcome
+    /// may take effect at any time after its invocation, or never.
     ///
-    /// Invariant: not before `invoked`.
+    /// Invariant: this time is not before `invoked`.
     pub returned: Option<u64>,
-    /// Names the operation in its input: the number of its first line, or a position.
+    /// Identifies the operation in its input, by the line number of its invocation or by a
+    /// position.
     pub index: usize,
 }
 
 impl<A> Operation<A> {
-    /// An operation with index 0, for histories made in memory.
+    /// Creates an operation with index 0, for histories that are built in memory.
     #[must_use]
     pub const fn new(process: u64, action: A, invoked: u64, returned: Option<u64>) -> Self {
         Self { process, action, invoked, returned, index: 0 }
@@ -33,29 +34,31 @@ impl<A> Operation<A> {
         Operation { process, action, invoked, returned, index }
     }
 
-    /// Whether it surely happened.
+    /// Returns whether the outcome is known, which means that the operation certainly took effect.
     #[must_use]
     pub const fn is_known(&self) -> bool {
         self.returned.is_some()
     }
 
-    /// Whether it returned strictly before `later` was invoked, so that it must come first.
+    /// Returns whether this operation returned strictly before `later` was invoked, and must
+    /// therefore take effect first.
     #[must_use]
     pub fn precedes<B>(&self, later: &Operation<B>) -> bool {
         self.returned.is_some_and(|returned| returned < later.invoked)
     }
 }
 
-/// What a client did or learned.
+/// An invocation or a completion, as seen by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<A> {
-    /// It asked. The action is what an unknown outcome would leave: as if it took effect.
+    /// The client invoked an operation. The action describes the operation as if it took effect,
+    /// and is kept if the outcome stays unknown.
     Invoke(A),
-    /// It got an answer; the action is complete now.
+    /// The operation returned. The action includes its result.
     Return(A),
-    /// It knows that nothing happened.
+    /// The operation certainly had no effect.
     Fail,
-    /// It gave up waiting.
+    /// The client gave up waiting, so the outcome is unknown.
     Unknown,
 }
 
@@ -63,13 +66,13 @@ pub enum Event<A> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EventError {
-    /// An answer without a question.
+    /// A process completed an operation that it had not invoked.
     #[error("process {process} returns without an open operation; expected an invoke before")]
     ReturnWithoutInvoke {
         /// The process.
         process: u64,
     },
-    /// Two questions at once.
+    /// A process invoked an operation while its previous one was still open.
     #[error(
         "process {process} invokes while its operation of line {open} is open; expected its \
          ok, fail or info first"
@@ -80,7 +83,7 @@ pub enum EventError {
         /// The line that invoked the open operation.
         open: usize,
     },
-    /// An event earlier than the one before.
+    /// An event has an earlier time than the preceding event.
     #[error("time {time} is before {before}, the time of the event above; expected one clock")]
     ClockGoesBack {
         /// The time of this event.
@@ -90,10 +93,10 @@ pub enum EventError {
     },
 }
 
-/// Makes operations from events in the order of time.
+/// Builds operations from events, which must arrive in time order.
 #[derive(Clone, Debug)]
 pub struct Builder<A> {
-    /// Operations in the order of invocation; failed ones leave a hole.
+    /// The operations in the order of invocation. The slot of a failed operation is `None`.
     operations: Vec<Option<Operation<A>>>,
     /// The open operation of each process, as position in `operations`.
     open: FxHashMap<u64, usize>,
@@ -111,7 +114,7 @@ impl<A> Builder<A> {
     /// Adds an event of `process` at `time`; `line` becomes the operation's index.
     ///
     /// # Errors
-    /// When no client could have done that; see [`EventError`].
+    /// Fails if no client could have produced this sequence of events. See [`EventError`].
     pub fn event(
         &mut self,
         process: u64,
@@ -156,8 +159,8 @@ impl<A> Builder<A> {
         self.operations[*self.open.get(&process)?].as_ref()
     }
 
-    /// The operations in the order of invocation. What is still open is unknown; what failed is
-    /// left out.
+    /// Returns the operations in the order of invocation. Operations that are still open have an
+    /// unknown outcome, and failed operations are left out.
     #[must_use]
     pub fn finish(self) -> Vec<Operation<A>> {
         #[expect(clippy::filter_map_identity, reason = "`flatten` would not reuse the allocation")]

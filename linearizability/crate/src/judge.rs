@@ -1,5 +1,6 @@
-//! From a history that was read to a verdict with its evidence: check, then replay what is called
-//! legal, or shrink and explain what is called illegal.
+//! Turns a history into a verdict with evidence. After the check, a legal verdict is confirmed by
+//! replaying its linearization, and an illegal one is shrunk to a small counterexample and
+//! explained.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use crate::replay::{Perform, opening, replay_on};
 use crate::search::Shortage;
 use crate::shrink::{Counterexample, shrink};
 
-/// Looking for a smaller counterexample is worth this much.
+/// The time limit for shrinking a counterexample.
 const SHRINK_TIME: Duration = Duration::from_secs(5);
 
 /// A verdict, and what supports it.
@@ -21,37 +22,38 @@ const SHRINK_TIME: Duration = Duration::from_secs(5);
 pub struct Judgement {
     /// Legal, illegal or undecided.
     pub finding: Finding,
-    /// How many operations there are.
+    /// The number of operations in the history.
     pub operations: usize,
-    /// How many of them have an unknown outcome.
+    /// The number of operations whose outcome is unknown.
     pub unknown: usize,
-    /// Time for the verdict, without the shrinking of a counterexample.
+    /// The time taken to reach the verdict, not including the shrinking of a counterexample.
     pub elapsed: Duration,
-    /// What the verdict cost.
+    /// The resources that were used to reach the verdict.
     pub cost: Cost,
 }
 
-/// What was found.
+/// The outcome of a check, with its evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Positions of the operations in an order that explains all answers; it has been replayed.
+    /// The history is legal. Holds the positions of the operations in an order that explains all
+    /// results, and that has been verified by replaying it.
     Legal(Vec<usize>),
-    /// A counterexample.
+    /// The history is illegal, as a counterexample shows.
     Illegal {
-        /// The key.
+        /// The key on which the violation occurs.
         key: String,
         /// The line of the first operation on that key that cannot be linearized.
         first_line: usize,
-        /// Few operations that are illegal by themselves.
+        /// A small set of operations that is illegal by itself.
         counterexample: Counterexample,
-        /// The same, one per line.
+        /// The operations of the counterexample as text, one per line.
         listing: String,
-        /// Why they are.
+        /// An explanation of why the counterexample is illegal.
         explanation: Explanation,
     },
     /// The budget ran out.
     Undecided {
-        /// Where, and what ran out.
+        /// A message that says which resource ran out, and where.
         reason: String,
     },
 }
@@ -69,7 +71,7 @@ impl Finding {
 }
 
 impl Judgement {
-    /// Undecided after that time, since something ran out.
+    /// Creates an undecided judgment for a check that ran out of a resource after `elapsed`.
     #[must_use]
     pub fn given_up<A>(history: &[Operation<A>], elapsed: Duration, shortage: Shortage) -> Self {
         let unknown = history.iter().filter(|operation| !operation.is_known()).count();
@@ -81,8 +83,8 @@ impl Judgement {
 /// Decides a history and collects the evidence.
 ///
 /// # Panics
-/// When the evidence does not hold: the linearization does not replay, or the counterexample is
-/// legal. That is a bug of this crate, never of the history.
+/// Panics if the evidence is invalid: the linearization does not replay, or the counterexample is
+/// legal. This indicates a bug in this crate, and is never the fault of the history.
 #[must_use]
 pub fn judge<M: Model>(
     document: &Document<M::Action>,
@@ -105,7 +107,8 @@ where
             Finding::Legal(legal.order)
         }
         Verdict::Illegal(illegal) => {
-            // The verdict stands; what is left of the time goes half into a smaller counterexample.
+            // The verdict is final. Spend at most half of the remaining time on shrinking the
+            // counterexample.
             let left = || budget.time.map(|time| time.saturating_sub(start.elapsed()));
             let time = left().map_or(SHRINK_TIME, |left| (left / 2).min(SHRINK_TIME));
             let counterexample = shrink(history, &illegal.partition, model, time);
@@ -120,7 +123,9 @@ where
                 explained.is_some() || budget.time.is_some(),
                 "shrinking keeps the history illegal"
             );
-            // Narrowing may blame a write of unknown outcome for the return of its reader.
+            // Narrowing can give a write of unknown outcome the return time of its reader, so the
+            // search may report the write as failing. In that case, use the failing operation of
+            // the explanation.
             let first_line = match &explained {
                 Some((_, failing)) if !history[illegal.position].is_known() => part[*failing].index,
                 _ => line(illegal.position),

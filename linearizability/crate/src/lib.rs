@@ -28,7 +28,7 @@
 //! | [`replay`], [`shrink`], [`explain`], [`ambiguity`], [`page`] | the evidence for a verdict |
 //! | [`judge`](mod@judge) | a verdict with its evidence |
 //!
-//! Architecture invariant: this crate knows no database, no network and no other crate of this
+//! Architecture invariant: this crate depends on no database, no network and no other crate of this
 //! workspace. A checker that shares code with the system under test can share its bugs.
 
 #![forbid(unsafe_code)]

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 
 use crate::search::Shortage;
 
-/// Entries or operations between two looks at the clock and the memory.
+/// The number of entries or operations between two checks of the time and memory limits.
 const STRIDE: usize = 1 << 10;
 
-/// The bytes that a process may hold, and what tells how many it does.
+/// A limit on the memory of the process, with a function that measures the current use.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryLimit {
-    /// Bytes.
+    /// The limit, in bytes.
     pub most: u64,
-    /// The bytes held now.
+    /// Returns the number of bytes that are currently in use.
     pub held: fn() -> u64,
 }
 
@@ -28,31 +28,31 @@ pub struct ResourceLimits {
 }
 
 impl ResourceLimits {
-    /// As long as it takes.
+    /// No time limit and no memory limit.
     pub const ENDLESS: Self = Self { deadline: None, memory: None };
 
-    /// From now on so long, within that memory.
+    /// Creates limits that expire `time` from now, with the given memory limit.
     #[must_use]
     pub fn new(time: Option<Duration>, memory: Option<MemoryLimit>) -> Self {
         Self { deadline: time.and_then(|time| Instant::now().checked_add(time)), memory }
     }
 
-    /// What is left of the time; nothing if that is not limited.
+    /// Returns the remaining time, or `None` if there is no time limit.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// What is left of the memory; nothing if that is not limited.
+    /// Returns the remaining memory in bytes, or `None` if there is no memory limit.
     #[must_use]
     pub fn bytes_left(&self) -> Option<u64> {
         self.memory.map(|memory| memory.most.saturating_sub((memory.held)()))
     }
 
-    /// Looks at the clock, and whether that many bytes more would be too many.
+    /// Checks the limits, and also that another `bytes` bytes would fit in memory.
     ///
     /// # Errors
-    /// What ran out.
+    /// Returns the resource that ran out.
     pub fn look_ahead(&self, bytes: u64) -> Result<(), Shortage> {
         self.look()?;
         if self.bytes_left().is_some_and(|left| left < bytes) {
@@ -61,10 +61,10 @@ impl ResourceLimits {
         Ok(())
     }
 
-    /// Looks at the clock and the memory.
+    /// Checks the time and memory limits.
     ///
     /// # Errors
-    /// What ran out.
+    /// Returns the resource that ran out.
     pub fn look(&self) -> Result<(), Shortage> {
         if self.left() == Some(Duration::ZERO) {
             return Err(Shortage::Time);
@@ -75,10 +75,10 @@ impl ResourceLimits {
         Ok(())
     }
 
-    /// The same at every 1024th step, in a loop whose steps are short.
+    /// Checks the limits only on every 1024th `step`. For use in loops with short iterations.
     ///
     /// # Errors
-    /// What ran out.
+    /// Returns the resource that ran out.
     pub fn look_at(&self, step: usize) -> Result<(), Shortage> {
         if step.is_multiple_of(STRIDE) { self.look() } else { Ok(()) }
     }

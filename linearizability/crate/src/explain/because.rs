@@ -1,15 +1,16 @@
-//! What comes first in every order that explains a few operations, although real time does not say
-//! so: found by trying all orders.
+//! Determines whether one operation precedes another in every legal order of a few operations, even
+//! though real time does not order the two. It does so by trying all orders.
 
 use crate::erased::{ErasedModel, ErasedOperation, INITIAL};
 
-/// Places looked at; with more the question stays open.
+/// The maximum number of search nodes to visit. Beyond this, the search gives up.
 const PLACES_MAX: u32 = 1_000;
 
-/// With more operations it stays open at once: that many are too long to read, and each place looks at all pairs.
+/// The maximum number of operations for which the search is attempted. A longer counterexample is
+/// too long to read, and each search node examines all pairs of operations.
 const OPERATIONS_MAX: usize = 32;
 
-/// The search through the orders of `part` without one operation.
+/// A search through the legal orders of a counterexample from which one operation has been removed.
 struct Orders<'a> {
     part: Vec<&'a ErasedOperation>,
     model: &'a dyn ErasedModel,
@@ -18,8 +19,8 @@ struct Orders<'a> {
     places: u32,
 }
 
-/// Whether `first` takes effect before `second` in every legal order of `part` without `reader`;
-/// false if there are too many orders to tell.
+/// Returns whether `first` takes effect before `second` in every legal order of `part` without
+/// `reader`. Returns false if there are too many orders to try.
 pub(super) fn always_before(
     part: &[ErasedOperation],
     first: &ErasedOperation,
@@ -40,7 +41,8 @@ pub(super) fn always_before(
 }
 
 impl Orders<'_> {
-    /// Whether a legal order goes on from here in which `second` comes and `first` has not.
+    /// Returns whether the operations `taken` so far can be extended to a legal order in which
+    /// `second` takes effect without `first` before it.
     fn some_order_without_first(&mut self, taken: &mut [bool], state: u32) -> bool {
         self.places += 1;
         if self.places > PLACES_MAX {

@@ -1,11 +1,12 @@
-//! The picture: one lane for each process, time to the right, not to scale.
+//! Draws a counterexample as text, with one lane for each process. Time runs to the right and is
+//! not to scale.
 //!
 //! ```text
 //! process 0  |-- put 7 --|
 //! process 1                |== get -> absent ==|
 //! ```
 //!
-//! The operation that fails is drawn with `=`; one without a known outcome ends in `..?`.
+//! The failing operation is drawn with `=`. An operation of unknown outcome ends in `..?`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,10 +15,11 @@ use super::{bands, overlaps};
 use crate::format::Fault;
 use crate::history::Operation;
 
-/// Between the columns of two moments.
+/// The minimum number of columns between two consecutive events.
 const GAP: usize = 2;
 
-/// Draws the operations; `labels` stand inside their bars, `failing` is marked.
+/// Draws each operation as a bar that contains its label, and highlights the operation at index
+/// `failing`.
 pub(crate) fn draw<A>(
     operations: &[Operation<A>],
     labels: &[String],
@@ -63,8 +65,9 @@ fn draw_intervals(
     picture
 }
 
-/// The column of each moment: at equal times invocations stand left of returns, since closed
-/// intervals overlap there. Every bar gets room for its label.
+/// Assigns a column to each invocation and return, leaving enough room in every bar for its label.
+/// At equal times, invocations are placed to the left of returns, because closed intervals overlap
+/// there.
 fn columns(operations: &[Operation<()>], labels: &[String]) -> BTreeMap<(u64, bool), usize> {
     let mut moments: Vec<(u64, bool)> = Vec::new();
     for operation in operations {
@@ -94,7 +97,8 @@ fn columns(operations: &[Operation<()>], labels: &[String]) -> BTreeMap<(u64, bo
     columns
 }
 
-/// The operations of each lane, in time; a process with two operations at once gets two lanes.
+/// Assigns the operations to lanes, in time order. A process with two overlapping operations gets
+/// two lanes.
 fn lanes(operations: &[Operation<()>]) -> Vec<(u64, Vec<usize>)> {
     let mut order: Vec<usize> = (0..operations.len()).collect();
     order.sort_by_key(|at| (operations[*at].process, operations[*at].invoked));

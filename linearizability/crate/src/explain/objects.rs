@@ -10,10 +10,10 @@ use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use crate::models::set::{Set, SetAction, SetCall};
 use crate::token::{Names, Token};
 
-/// Formats objects whose values need only be named.
+/// Formats objects whose values are plain tokens.
 #[derive(Clone, Copy, Debug)]
 pub struct ObjectFormatter<'a> {
-    /// What tokens are called.
+    /// The text of each token.
     pub names: &'a Names,
 }
 

@@ -1,4 +1,5 @@
-//! The sentences of an explanation. Each is true of the whole history, or names the excerpt.
+//! Writes the sentences of an explanation. Each sentence is either true of the whole history, or
+//! says that it refers only to the excerpt (the counterexample).
 
 use std::time::Duration;
 
@@ -7,12 +8,13 @@ use super::{abbreviate, because, enumerate};
 use crate::checker::Budget;
 use crate::erased::{Checked, ErasedFormatter, ErasedModel, ErasedOperation, INITIAL};
 
-/// What finding the possible states may cost: steps for each search, time for all, and operations.
+/// The limits for finding the possible states: the steps for each search, the total time, and the
+/// number of operations.
 const STEPS_FOR_STATES: u64 = 1 << 20;
 const TIME_FOR_STATES: Duration = Duration::from_millis(500);
 const OPERATIONS_FOR_STATES: usize = 50_000;
 
-/// The most characters of a state that a sentence shows.
+/// The maximum number of characters that a sentence shows of a state.
 const STATE_WIDTH: usize = 200;
 
 /// All operations of the failing key, and the failing one among them.
@@ -39,7 +41,7 @@ impl<'a> Prose<'a> {
         self.part.iter().filter(move |it| !std::ptr::eq(*it, failing))
     }
 
-    /// All sentences, one on each line.
+    /// Returns the whole explanation, with one sentence per line.
     pub(super) fn sentences(&self, budget: &Budget) -> String {
         let (name, invoked) = (self.name(self.failing), self.failing.invoked);
         let returned = self.failing.returned.unwrap_or(invoked);
@@ -94,7 +96,8 @@ impl<'a> Prose<'a> {
         }
     }
 
-    /// Where what the failing operation saw can come from, and what overwrote it. Returns the latter.
+    /// Adds sentences about which writes could have supplied the value that the failing operation
+    /// saw, and which operations overwrote it. Returns the overwriting operations.
     fn sources(&self, sentences: &mut Vec<String>) -> Vec<&'a ErasedOperation> {
         let Self { failing, formatter, model, .. } = *self;
         let is_source = |it: &ErasedOperation| formatter.is_source(failing.action, it.action);
@@ -120,7 +123,8 @@ impl<'a> Prose<'a> {
         let scope = if self.whole.is_some() { "" } else { " in this excerpt" };
         sentences.push(format!("{value} can only come from {}{scope}.", enumerate(origins, "or")));
 
-        // Each origin goes with the first operation that is known to come after it.
+        // Pair each possible origin with the first overwriting operation that is known to come
+        // after it.
         let rest: Vec<_> = self.others().cloned().collect();
         let has_order =
             matches!(model.check(&rest, &Budget::steps(STEPS_FOR_STATES)), Checked::Legal(_));
@@ -133,7 +137,7 @@ impl<'a> Prose<'a> {
             };
             let in_time = lines(left.extract_if(.., |it| it.precedes(other)).collect());
             let is_before = |it: &mut &ErasedOperation| {
-                // Trying orders is the last resort.
+                // Trying all orders is expensive, so test the cheap conditions first.
                 has_order
                     && !other.precedes(it)
                     && !overwrites.clone().any(|later| it.precedes(later))
@@ -170,7 +174,7 @@ impl<'a> Prose<'a> {
         mentioned
     }
 
-    /// That no write can be the source of a value.
+    /// Returns a sentence that says that no write can be the source of `value`.
     fn unwritten(&self, value: &str) -> String {
         let Some(Whole { operations, failing }) = &self.whole else {
             return format!("Nothing in this excerpt had begun to write {value} by then.");
@@ -191,14 +195,16 @@ impl<'a> Prose<'a> {
         format!("{value} was never written{alike}; operations that failed do not count.")
     }
 
-    /// How the other operations stand to the failing one in time.
+    /// Adds sentences about how the operations that are not yet `mentioned` relate in time to the
+    /// failing one.
     fn order(&self, mentioned: &[&ErasedOperation], sentences: &mut Vec<String>) {
         let failing = self.failing;
         for other in self
             .others()
             .filter(|it| !mentioned.iter().any(|mentioned| std::ptr::eq(*mentioned, *it)))
         {
-            // The last ones say it for those that had to come before them.
+            // Skip an operation if a later one also precedes the failing operation. The sentence
+            // about the later one implies the order.
             if self.others().any(|between| other.precedes(between) && between.precedes(failing)) {
                 continue;
             }

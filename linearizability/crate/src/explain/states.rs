@@ -1,8 +1,9 @@
-//! The states that a key can have held while an operation ran.
+//! Finds the states that a key could have held while an operation was running.
 //!
-//! The history is cut at the operation's return, and the operation itself becomes optional. A *probe*
-//! with the same interval is added, which is legal in every state that has not been found yet. Each
-//! linearization then shows one more state, and when there is none, all have been found.
+//! The history is cut at the operation's return, and the operation itself becomes optional. A
+//! *probe* is added: an operation with the same interval that is legal in every state that has not
+//! been found yet. Each linearization then reveals one more state. When no linearization is left,
+//! all states have been found.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -12,10 +13,10 @@ use crate::erased::{ErasedModel, ErasedOperation, INITIAL};
 use crate::history::Operation;
 use crate::model::{Access, Model, Nature};
 
-/// How many states a sentence lists.
+/// The maximum number of states that a sentence lists.
 const LISTED_MAX: usize = 6;
 
-/// States, and whether there are no others.
+/// The states that were found, and whether the list is complete.
 pub(super) struct Possible {
     pub(super) states: Vec<u32>,
     pub(super) is_complete: bool,
@@ -60,8 +61,9 @@ impl Model for Probed<'_> {
     }
 }
 
-/// What the key of `operations` can have held while `failing`, one of them, ran. `None` if the budget
-/// is too small, or if the others have no order by themselves.
+/// Returns the states that the key of `operations` could have held while `failing`, which is one of
+/// them, was running. Returns `None` if the budget is too small, or if the other operations have no
+/// legal order even without `failing`.
 pub(super) fn during(
     operations: &[ErasedOperation],
     failing: &ErasedOperation,

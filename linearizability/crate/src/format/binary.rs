@@ -1,4 +1,5 @@
-//! A compact binary form, about a fifth of JSON lines; every entry of any format fits in.
+//! A compact binary format, about one fifth of the size of JSON lines. It can represent every entry
+//! of every other format.
 //!
 //! | bytes | what |
 //! |---|---|
@@ -14,11 +15,16 @@
 //! | 4 | a fault begins | kind as text; node + 1, or 0; time |
 //! | 5 | a fault ends | the same |
 //!
-//! Flags are one byte: 1 f, 2 key, 4 value, 8 others follow. A *number* has seven bits in each
-//! byte, the low ones first, the top bit saying that more follow (LEB128); a signed one is folded
-//! first (`0, -1, 1, -2` are `0, 1, 2, 3`). A *time* is the difference to the entry before, as a
-//! signed number. A *text* is a number: 0 for a new one, with its length in bytes and its bytes; `n`
-//! for the `n`th new one again. Others are a number of pairs of a text and a value.
+//! The fields are encoded as follows:
+//!
+//! - *Flags* are one byte that says which parts follow: 1 for `f`, 2 for the key, 4 for the value,
+//!   and 8 for other fields.
+//! - A *number* is LEB128: seven bits per byte, low bits first, with the top bit set if more bytes
+//!   follow. A signed number is zigzag-encoded first (`0, -1, 1, -2` become `0, 1, 2, 3`).
+//! - A *time* is the difference from the time of the previous entry, as a signed number.
+//! - A *text* starts with a number. 0 introduces a new text, and is followed by its length in bytes
+//!   and its bytes. Any other `n` repeats the `n`th new text of the file.
+//! - *Other fields* are a count, followed by that many pairs of a text and a value.
 //!
 //! | first byte of a value | value | then |
 //! |---|---|---|
@@ -34,10 +40,10 @@ use super::record::{Entry, Kind, Record};
 use super::{Fault, FormatError, Problem};
 use std::collections::HashMap;
 
-/// What a file begins with.
+/// The bytes at the start of every file in this format.
 pub const MAGIC: [u8; 4] = [0x89, b'L', b'C', b'H'];
 
-/// The only version so far.
+/// The version of the format. No other version exists.
 pub const VERSION: u8 = 1;
 
 const FAULT_BEGINS: u8 = 4;
@@ -50,7 +56,7 @@ const DEPTH_MAX: usize = 64;
 /// Calls `each` for every entry, with its number.
 ///
 /// # Errors
-/// Names the first entry that is wrong, or that `each` refuses.
+/// Fails at the first entry that is invalid or that `each` rejects. The error names the entry.
 pub fn read(
     bytes: &[u8],
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
@@ -268,7 +274,7 @@ impl Writer {
         }
     }
 
-    /// The file.
+    /// Appends the end marker and returns the contents of the file.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         self.bytes.push(END);
@@ -321,7 +327,7 @@ impl Writer {
     }
 
     fn moment(&mut self, time: u64) {
-        // Exact for times below 2^63, as all text formats have them.
+        // The difference is exact for times below 2^63, and all text formats stay in that range.
         self.signed(time.wrapping_sub(self.time).cast_signed());
         self.time = time;
     }

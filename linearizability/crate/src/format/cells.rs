@@ -1,4 +1,4 @@
-//! Cells in files: registers, compare-and-set registers and items.
+//! Reads and writes the operations on cells: registers, compare-and-set registers and items.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub enum Vocabulary {
 }
 
 impl Vocabulary {
-    /// What this vocabulary calls an operation.
+    /// Returns the name of an operation in this vocabulary.
     #[must_use]
     pub const fn name(self, call: CellCall) -> &'static str {
         match (self, call) {
@@ -38,7 +38,7 @@ impl Vocabulary {
         }
     }
 
-    /// The names, as an error message lists them.
+    /// Returns the names of the operations, as a list for an error message.
     #[must_use]
     pub const fn expected(self) -> &'static str {
         match self {
@@ -67,7 +67,7 @@ impl Dialect for Vocabulary {
     fn key(&self, record: &Record, names: &mut Names) -> Result<Token, Problem> {
         match self {
             Self::Item => key(record, names),
-            // A register may be the only one there is.
+            // The key is optional, because a history may have only one register.
             Self::Register | Self::CasRegister => key_or_only(record, names),
         }
     }
@@ -131,11 +131,11 @@ impl Dialect for Vocabulary {
     }
 }
 
-/// The entries of a history, in the order of time; the line that a file of them has for an
-/// operation's invocation is its place among them, counted from 1.
+/// Converts a history to entries in time order. When the entries are written to a file, the line
+/// number of an invocation is its position in the result, counted from 1.
 #[must_use]
 pub fn entries(operations: &[Operation<CellAction>], vocabulary: Vocabulary) -> Vec<Entry> {
-    // At equal times invocations stand first, since closed intervals overlap there.
+    // At equal times, invocations come before returns, because closed intervals overlap there.
     let mut events: Vec<(u64, bool, usize)> = Vec::new();
     for (at, operation) in operations.iter().enumerate() {
         events.push((operation.invoked, false, at));
@@ -150,7 +150,7 @@ pub fn entries(operations: &[Operation<CellAction>], vocabulary: Vocabulary) -> 
         if is_return {
             open.remove(&process);
         } else if !open.insert(process) {
-            // The client gave up on the one before: its outcome is unknown.
+            // The client gave up on its previous operation, so record that the outcome is unknown.
             let (f, key, value) = (None, None, None);
             let kind = Kind::Info;
             let more = Vec::new();
@@ -226,7 +226,8 @@ fn condition(record: &Record, names: &mut Names) -> Result<Condition, Problem> {
     }
 }
 
-/// An answer that repeats what a `cas` asked must repeat that.
+/// Checks that, if the completion of a `cas` repeats its arguments, they match those of the
+/// invocation.
 fn same_cas(
     record: &Record,
     asked: (Condition, Token),
@@ -248,7 +249,8 @@ fn same_cas(
     Err(Problem::Mismatch { field: "value", found: again.to_string(), line, invoked })
 }
 
-/// `[from, to]`; null as `from` is the cell never written.
+/// Parses the arguments `[from, to]` of a `cas`. A null `from` means a cell that has never been
+/// written.
 fn cas(record: &Record, names: &mut Names) -> Result<(Condition, Token), Problem> {
     let wrong = || record.wrong("value", "[from, to]");
     let pair = record.value.as_ref().and_then(Datum::members).ok_or_else(wrong)?;

@@ -1,11 +1,12 @@
-//! A value in a file, whatever the format: what JSON and EDN have in common.
+//! A format-independent representation of the values in a file. It covers what JSON and EDN have in
+//! common.
 
 use std::fmt;
 
 use super::{decimal, json};
 use crate::token::{Names, Token};
 
-/// A value.
+/// A value that was read from JSON or EDN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Datum {
     /// `null`, `nil`.
@@ -16,13 +17,14 @@ pub enum Datum {
     Number(i64),
     /// `"x"`.
     Text(String),
-    /// `:read`, without the colon. JSON has none.
+    /// A keyword such as `:read`, stored without the colon. JSON has no keywords.
     Keyword(String),
-    /// `[1, 0]`; sets and lists too.
+    /// A vector such as `[1, 0]`. EDN sets and lists are also read as vectors.
     Vector(Vec<Datum>),
-    /// `{"equals": 7}`, in the order of the file.
+    /// A map such as `{"equals": 7}`, with its entries in file order.
     Map(Vec<(Datum, Datum)>),
-    /// What no history counts with, as it stands there: `1.5`, a symbol.
+    /// Any other literal, such as `1.5` or a symbol, kept as text. The checker does no arithmetic
+    /// on such values.
     Other(String),
 }
 
@@ -59,13 +61,13 @@ impl Datum {
         }
     }
 
-    /// The value as the key of a JSON object.
+    /// Formats the value for use as the key of a JSON object.
     fn field_name(&self) -> String {
         let word = if let Self::Text(word) = self { Some(word.as_str()) } else { self.word() };
         word.map_or_else(|| self.to_string(), str::to_owned)
     }
 
-    /// The token of a number or a text; nothing for the rest.
+    /// Returns the token of a number, a text or a keyword, and `None` for any other value.
     pub fn token(&self, names: &mut Names) -> Option<Token> {
         match self {
             Self::Number(number) => Some(Token::from(*number)),
@@ -75,13 +77,14 @@ impl Datum {
         }
     }
 
-    /// As [`token`](Self::token), and absence for `null`.
+    /// Like [`token`](Self::token), but also accepts `null`, for which it returns `Some(None)`.
     pub fn optional_token(&self, names: &mut Names) -> Option<Option<Token>> {
         if *self == Self::Nil { Some(None) } else { self.token(names).map(Some) }
     }
 
-    /// The value in a form that has a [`token`](Self::token), unless it is nil: collections become
-    /// their notation, booleans, decimals and symbols their notation after a `#`.
+    /// Converts any value except nil to a form that has a [`token`](Self::token). A collection
+    /// becomes the text of its notation. A boolean, decimal or symbol becomes its notation prefixed
+    /// with `#`.
     #[must_use]
     pub fn scalar(self) -> Self {
         match self {
@@ -95,7 +98,8 @@ impl Datum {
         }
     }
 
-    /// The token of any value but nil. The order of a map's entries does not matter.
+    /// Returns the token of any value except nil. The order of a map's entries does not affect the
+    /// token.
     pub fn any_token(&self, names: &mut Names) -> Option<Token> {
         match self {
             Self::Bool(_) | Self::Other(_) => Some(names.token_of_notation(format!("#{self}"))),
@@ -120,7 +124,7 @@ impl Datum {
         format!("{{{}}}", entries.join(","))
     }
 
-    /// A whole number from 0, which may be written as text.
+    /// Returns the value as a non-negative integer, even if it is written as text.
     pub(super) fn lenient_whole(&self) -> Option<u64> {
         if let Self::Text(digits) | Self::Other(digits) = self {
             return digits.parse().ok();
@@ -128,7 +132,8 @@ impl Datum {
         self.whole()
     }
 
-    /// A text or a keyword. Where JSON stands for EDN, a text with a colon is a keyword.
+    /// Returns the content of a text or a keyword. A leading colon is removed from a text, because
+    /// that is how EDN keywords appear in JSON.
     #[must_use]
     pub fn word(&self) -> Option<&str> {
         match self {
@@ -149,7 +154,7 @@ impl Datum {
         if let Self::Vector(members) = self { Some(members) } else { None }
     }
 
-    /// A whole number from 0.
+    /// Returns the value if it is a non-negative integer.
     #[must_use]
     pub fn whole(&self) -> Option<u64> {
         if let Self::Number(number) = self { u64::try_from(*number).ok() } else { None }
@@ -182,7 +187,8 @@ impl From<&Datum> for serde_json::Value {
             Datum::Bool(truth) => Self::Bool(*truth),
             Datum::Number(number) => Self::from(*number),
             Datum::Text(text) => Self::from(text.as_str()),
-            // What no history counts with must not become something that one does.
+            // An uninterpreted literal must not turn into an ordinary value, which could equal
+            // another value in the history.
             Datum::Other(text) => match serde_json::from_str(text) {
                 // An integer beyond 64 bits would be rounded, and so would a long decimal.
                 Ok(Self::Number(number))
@@ -203,7 +209,7 @@ impl From<&Datum> for serde_json::Value {
     }
 }
 
-/// As JSON has it, as far as it can.
+/// Formats the value as JSON where possible.
 impl fmt::Display for Datum {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

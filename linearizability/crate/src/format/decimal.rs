@@ -1,6 +1,7 @@
-//! Decimals keep every digit. Two are the same value only if they are the same number.
+//! Compares and normalizes decimals without rounding. Two decimals are the same value only if they
+//! are exactly the same number.
 
-/// The sign, the significant digits, and the power of ten of the first digit.
+/// Splits a decimal into its sign, its significant digits, and the power of ten of its first digit.
 fn parts(literal: &str) -> Option<(bool, String, i64)> {
     let unsigned = literal.strip_prefix('-').unwrap_or(literal);
     let (mantissa, power) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
@@ -17,8 +18,8 @@ pub(super) fn are_equal(one: &str, other: &str) -> bool {
     parts(one).is_some_and(|one| Some(one) == parts(other))
 }
 
-/// The one spelling of a JSON decimal. `rounded` is the spelling of the nearest 64-bit float, which is kept if it is the
-/// same number.
+/// Returns the canonical spelling of a JSON decimal. `rounded` is the spelling of the nearest
+/// 64-bit float, and is used if it is exactly the same number.
 pub(super) fn spelling(literal: &str, rounded: String) -> String {
     if are_equal(literal, &rounded) {
         return rounded;

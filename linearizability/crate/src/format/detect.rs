@@ -1,8 +1,9 @@
-//! Recognises the format of a file from its content.
+//! Detects the format of a file from its content.
 
 use super::{Format, binary, encoding, jepsen_log};
 
-/// How much of the start of a file shows whether it is a list of events.
+/// The number of bytes at the start of a file that are inspected to see whether it is a list of
+/// events.
 const START_BYTES: usize = 1 << 12;
 
 pub(super) fn format(bytes: &[u8]) -> Option<Format> {
@@ -32,11 +33,12 @@ pub(super) fn format(bytes: &[u8]) -> Option<Format> {
     if lines().any(is_log) || data.is_none() && start.contains("jepsen.core") {
         return Some(Format::JepsenLog);
     }
-    // After a heading, the reader can at least name the line that is in the way.
+    // If the data follows a heading, still pick its format, so that the reader's error names the
+    // offending line.
     data.or_else(|| lines().take(16).find_map(|line| of_data(&String::from_utf8_lossy(line))))
 }
 
-/// The notation of a text that starts with brackets or a tag.
+/// Detects the format of a text that starts with a bracket or an EDN tag.
 fn of_data(start: &str) -> Option<Format> {
     let inner = start.trim_start_matches(|it: char| "[({,".contains(it) || it.is_whitespace());
     let line = inner.lines().next().unwrap_or_default();
@@ -52,7 +54,7 @@ fn of_data(start: &str) -> Option<Format> {
     }
 }
 
-/// Why a file in which no format is recognised cannot be read.
+/// Returns the error message for a file whose format was not recognized.
 pub(super) fn cause(bytes: &[u8]) -> String {
     let compressed = |tool: &str| {
         format!("the file is compressed; decompress it first: {tool} FILE | lincheck check -")

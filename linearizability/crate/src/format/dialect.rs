@@ -1,16 +1,17 @@
-//! From events to operations: what the names and values of a file mean to a model.
+//! Converts events to operations, by interpreting the names and values in a file for a particular
+//! model.
 
 use super::record::{Entry, Kind, Record};
 use super::{Document, FormatError, Problem};
 use crate::history::{Builder, Event};
 use crate::token::{Names, Token};
 
-/// What a model calls its operations, and how their values are written.
+/// Describes how a model's operations are named in a file, and how their values are written.
 pub trait Dialect {
     /// The operations of the model.
     type Action: Clone;
 
-    /// The names of the operations, as an error message lists them.
+    /// Returns the names of the operations, as a list for an error message.
     fn expected(&self) -> &'static str;
 
     /// The name of an operation.
@@ -22,21 +23,23 @@ pub trait Dialect {
     /// The key that an event names.
     ///
     /// # Errors
-    /// If it has to name one and does not.
+    /// Fails if the event must name a key and does not.
     fn key(&self, record: &Record, names: &mut Names) -> Result<Token, Problem> {
         key(record, names)
     }
 
-    /// What the client asked: as if it took effect, since the answer may never come.
+    /// Parses an invocation. The action describes the operation as if it took effect, because its
+    /// completion may never arrive.
     ///
     /// # Errors
-    /// If the model has no such operation, or a value has the wrong form.
+    /// Fails if the model has no such operation, or a value has the wrong form.
     fn invoked(&self, record: &Record, names: &mut Names) -> Result<Self::Action, Problem>;
 
-    /// What it asked and was answered; `line` invoked it.
+    /// Parses a successful completion and combines it with `asked`, the action that was invoked on
+    /// `line`.
     ///
     /// # Errors
-    /// If a value has the wrong form, or is not what was asked.
+    /// Fails if a value has the wrong form, or does not match the invocation.
     fn returned(
         &self,
         record: &Record,
@@ -46,18 +49,19 @@ pub trait Dialect {
     ) -> Result<Self::Action, Problem>;
 }
 
-/// A key that must be there.
+/// Returns the key of an event, or an error if it has none.
 pub(crate) fn key(record: &Record, names: &mut Names) -> Result<Token, Problem> {
     let key = record.key.as_ref().and_then(|key| key.any_token(names));
     key.ok_or_else(|| record.wrong("key", "a text or a whole number"))
 }
 
-/// A key that may be left out: then there is only one.
+/// Returns the key of an event. If the key is omitted, the history has a single object, which gets
+/// key 0.
 pub(crate) fn key_or_only(record: &Record, names: &mut Names) -> Result<Token, Problem> {
     if record.key.is_none() { Ok(Token::from(0)) } else { key(record, names) }
 }
 
-/// The value of a field that must be there.
+/// Returns the token of a required field that must not be null.
 pub(super) fn token(
     record: &Record,
     field: &'static str,
@@ -67,7 +71,7 @@ pub(super) fn token(
     value.ok_or_else(|| record.wrong(field, "a value other than null"))
 }
 
-/// The value of a field that must be there, and may be null.
+/// Returns the token of a required field that may be null.
 pub(super) fn optional_token(
     record: &Record,
     field: &'static str,
@@ -77,7 +81,7 @@ pub(super) fn optional_token(
     value.ok_or_else(|| record.wrong(field, "a value or null"))
 }
 
-/// Whether the answer says that a condition was refused.
+/// Returns whether the completion reports that the operation's condition failed.
 pub(super) fn failed(record: &Record) -> Result<bool, Problem> {
     use super::datum::Datum;
     match record.field("failed") {
@@ -87,13 +91,14 @@ pub(super) fn failed(record: &Record) -> Result<bool, Problem> {
     }
 }
 
-/// An answer to what nothing can refuse must not say that it was refused.
+/// Checks that the completion of an unconditional operation does not report a failed condition.
 pub(super) fn not_failed(record: &Record) -> Result<(), Problem> {
     let refused = failed(record)?;
     if refused { Err(record.wrong("failed", "no refusal of this operation")) } else { Ok(()) }
 }
 
-/// An answer that repeats the value that was asked with must repeat that one.
+/// Checks that, if a completion repeats the operation's value, it matches the value of the
+/// invocation.
 pub(super) fn same_value(
     record: &Record,
     asked: Token,
@@ -112,13 +117,13 @@ pub(super) fn same_value(
     }
 }
 
-/// The source of entries: calls back for each, with its line.
+/// The callback that a source of entries calls for each entry, with its line number.
 pub type Each<'a> = &'a mut dyn FnMut(usize, Entry) -> Result<(), Problem>;
 
-/// Reads a history in some dialect from some source of entries.
+/// Reads a history from a source of entries, and interprets it with `dialect`.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_with<D: Dialect>(
     dialect: &D,
     source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
@@ -139,18 +144,19 @@ pub fn read_with<D: Dialect>(
             Ok(builder.event(record.process, record.time, line, event)?)
         }
     })?;
-    // Faults alone say nothing about the system; operations that all failed do.
+    // A file that contains only faults is empty. A file in which all operations failed is still a
+    // history.
     if events == 0 {
         return Err(Problem::Empty.at(1));
     }
     Ok(Document { operations: builder.finish(), names, faults })
 }
 
-/// What an event means to a model; `open` is what its process asked and has no answer to, and the
-/// line that invoked it.
+/// Converts a record to an event of the model. `open` is the pending operation of the record's
+/// process, with the line that invoked it.
 ///
 /// # Errors
-/// If the model has no such operation, or a value is wrong.
+/// Fails if the model has no such operation, or a value is invalid.
 pub fn event<D: Dialect>(
     dialect: &D,
     record: &Record,
@@ -184,7 +190,7 @@ pub fn event<D: Dialect>(
     })
 }
 
-/// The error of an operation that the model does not have.
+/// Returns the error for an operation that the model does not have.
 pub(crate) fn unknown_f(record: &Record, expected: &'static str) -> Problem {
     match &record.f {
         Some(f) => Problem::UnknownF { found: f.clone(), expected },

@@ -1,6 +1,6 @@
-//! As much of Clojure's notation as histories use: nil, truth, numbers, keywords, texts, vectors,
-//! lists, sets, maps, comments. Tags are skipped; symbols, characters and other numbers are kept as
-//! they stand.
+//! Parses the subset of EDN, Clojure's data notation, that histories use: nil, booleans, numbers,
+//! keywords, strings, vectors, lists, sets, maps and comments. Tags are skipped. Symbols,
+//! characters and numbers other than 64-bit integers are kept verbatim.
 //!
 //! Source: the edn format, <https://github.com/edn-format/edn>.
 
@@ -9,19 +9,19 @@ use super::datum::Datum;
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 64;
 
-/// What was expected where, with the line counted from the start of the text.
+/// A syntax error in EDN, with its position in the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdnError {
-    /// Lines before it.
+    /// The number of lines in the text before the line of the error.
     pub lines_before: usize,
     /// What is wrong, and what was expected.
     pub message: String,
 }
 
-/// Reads one value and demands that nothing follows.
+/// Parses a text that consists of exactly one value.
 ///
 /// # Errors
-/// Says what was expected, and at which column.
+/// Fails on invalid syntax. The error says what was expected, and at which column.
 pub fn parse(text: &str) -> Result<Datum, EdnError> {
     let mut parser = Parser::new(text);
     let value = parser.value()?;
@@ -29,30 +29,31 @@ pub fn parse(text: &str) -> Result<Datum, EdnError> {
     if parser.is_at_end() { Ok(value) } else { Err(parser.expected("the end of the value")) }
 }
 
-/// A text and how far it has been read.
+/// An EDN parser: a text and the current position in it.
 #[derive(Debug)]
 pub struct Parser<'a> {
     text: &'a str,
     at: usize,
-    /// Line breaks before `counted`.
+    /// The number of line breaks before the byte offset `counted`.
     lines: usize,
     counted: usize,
 }
 
 impl<'a> Parser<'a> {
-    /// At the start of a text.
+    /// Creates a parser at the start of `text`.
     #[must_use]
     pub const fn new(text: &'a str) -> Self {
         Self { text, at: 0, lines: 0, counted: 0 }
     }
 
-    /// Whether nothing is left; skip space before.
+    /// Returns whether the whole text has been consumed. Does not skip white space, so call
+    /// `skip_space` first.
     #[must_use]
     pub const fn is_at_end(&self) -> bool {
         self.at == self.text.len()
     }
 
-    /// How many lines lie before the next character.
+    /// Returns the number of lines before the line of the next character.
     pub fn lines_before(&mut self) -> usize {
         self.lines += self.text[self.counted..self.at].matches('\n').count();
         self.counted = self.at;
@@ -87,7 +88,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The error of not finding `what` at the next character.
+    /// Returns an error that says that `what` was expected at the current position.
     pub fn expected(&mut self, what: &str) -> EdnError {
         let column = self.at - self.text[..self.at].rfind('\n').map_or(0, |before| before + 1) + 1;
         let message = if self.rest().is_empty() {
@@ -98,7 +99,7 @@ impl<'a> Parser<'a> {
         EdnError { lines_before: self.lines_before(), message }
     }
 
-    /// Takes the symbol if it is next.
+    /// Consumes `symbol` if it is the next character, and returns whether it was.
     pub fn take(&mut self, symbol: char) -> bool {
         let there = self.rest().starts_with(symbol);
         if there {
@@ -120,7 +121,7 @@ impl<'a> Parser<'a> {
     /// Reads the next value.
     ///
     /// # Errors
-    /// Says what was expected, and at which column.
+    /// Fails on invalid syntax. The error says what was expected, and at which column.
     pub fn value(&mut self) -> Result<Datum, EdnError> {
         self.nested(0)
     }
@@ -185,11 +186,11 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What follows a `#`.
+    /// Parses the form that follows a `#`, such as a set or a tagged value.
     fn dispatch(&mut self, depth: usize) -> Result<Datum, EdnError> {
         let start = self.at - 1;
         if self.take('{') {
-            // A set has no order, so equal sets must get the same one.
+            // Sort the members, so that equal sets become equal vectors.
             let mut set = self.members('}', depth)?;
             if let Datum::Vector(members) = &mut set {
                 members.sort_by_cached_key(|member| {
@@ -203,7 +204,7 @@ impl<'a> Parser<'a> {
             return Ok(set);
         }
         if self.take('<') {
-            // How old versions of Clojure print Java objects.
+            // Old versions of Clojure print Java objects as `#<...>`.
             let end = self.rest().find('>').ok_or_else(|| self.expected("a closing >"))?;
             self.at += end + 1;
         } else if !self.word().starts_with(['#', '\'']) {

@@ -1,11 +1,12 @@
-//! From the bytes of a file to its text.
+//! Decodes the bytes of a file as text.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use super::{FormatError, Problem};
 
-/// The text of a file in UTF-8, or in UTF-16 with a byte order mark (as PowerShell redirects).
+/// Decodes a file in UTF-8, or in UTF-16 with a byte order mark, which is what redirection in
+/// PowerShell produces.
 pub(super) fn strict(bytes: &[u8]) -> Result<Cow<'_, str>, FormatError> {
     let text = match utf_16(bytes) {
         Some(text) => text.into(),
@@ -18,14 +19,16 @@ pub(super) fn strict(bytes: &[u8]) -> Result<Cow<'_, str>, FormatError> {
     Ok(with_line_feeds(text))
 }
 
-/// Lines that end with a carriage return alone would otherwise be one line.
+/// Converts carriage returns to line feeds if they are the only line endings. Such a file would
+/// otherwise be read as a single line.
 fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
     let has_only_returns = !text.trim_end().contains('\n') && text.contains('\r');
     if has_only_returns { text.replace('\r', "\n").into() } else { text }
 }
 
-/// As [`strict`], but accepts invalid bytes, as Jepsen's readers do. Each becomes a replacement
-/// character and two hex digits, so that a corrupt value still differs from the one that was written.
+/// Like [`strict`], but accepts invalid bytes, as Jepsen's readers do. Each invalid byte becomes a
+/// replacement character and two hex digits, so that a corrupt value still differs from the value
+/// that was written.
 pub(super) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     strict(bytes).unwrap_or_else(|_| {
         let mut text = String::with_capacity(bytes.len());
@@ -39,7 +42,8 @@ pub(super) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     })
 }
 
-/// As [`lossy`], without what crashes and terminals leave in logs: NUL bytes and colour codes.
+/// Like [`lossy`], but also removes the NUL bytes and color codes that crashes and terminals leave
+/// in logs.
 pub(super) fn of_log(bytes: &[u8]) -> Cow<'_, str> {
     let text = lossy(bytes);
     if !text.contains('\0') && !text.contains('\x1b') {

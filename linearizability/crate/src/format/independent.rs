@@ -1,4 +1,5 @@
-//! The keys of `jepsen.independent`, with which every value is a pair `[key value]`.
+//! Extracts the keys from histories that use `jepsen.independent`, in which every value is a pair
+//! `[key value]`.
 
 use std::collections::VecDeque;
 
@@ -12,12 +13,14 @@ fn is_read(record: &Record) -> bool {
     matches!(record.f.as_deref(), Some("read" | "get")) && record.key.is_none()
 }
 
-/// Whether this invokes a read with a plain `nil`, so that only its completion can name a key.
+/// Returns whether the event invokes a read with a plain `nil`. Only the completion of such a *bare
+/// read* can name its key.
 pub(super) fn is_bare_read(record: &Record) -> bool {
     record.kind == Kind::Invoke && is_read(record) && record.value == Some(Datum::Nil)
 }
 
-/// Whether an event shows that values are `[key value]`; `None` if it fits both kinds of history.
+/// Returns whether the values are `[key value]` pairs, judging by one event. Returns `None` if the
+/// event fits both kinds of history.
 pub(super) fn has_key(record: &Record) -> Option<bool> {
     let is_answer = record.kind == Kind::Ok && is_read(record);
     if is_bare_read(record) || record.kind != Kind::Invoke && !is_answer {
@@ -40,7 +43,8 @@ pub(super) struct Keys {
     invoked: FxHashMap<u64, Datum>,
     /// For each process whose open read has no key yet, its position in `waiting`.
     bare: FxHashMap<u64, usize>,
-    /// The entries since the first of those reads. A read that never got a key leaves a hole.
+    /// The entries that are held back, starting at the first read that has no key yet. The slot of
+    /// a read that never got a key is `None`.
     waiting: VecDeque<Option<(usize, Entry)>>,
 }
 
@@ -54,7 +58,7 @@ impl Keys {
         self.waiting.push_back(is_kept.then_some((line, entry)));
     }
 
-    /// The next entry, unless a read still waits for its key.
+    /// Returns the next entry, unless a read is still waiting for its key.
     pub(super) fn pop(&mut self) -> Option<(usize, Entry)> {
         if !self.bare.is_empty() {
             return None;
@@ -69,7 +73,8 @@ impl Keys {
         }
     }
 
-    /// False if the event ends a read that has neither a key nor a result.
+    /// Moves the key from an event's value to its `key` field. Returns false if the event should be
+    /// dropped, because it completes a read that has neither a key nor a result.
     fn split(&mut self, record: &mut Record) -> bool {
         let (process, has_no_result) =
             (record.process, matches!(record.kind, Kind::Fail | Kind::Info));

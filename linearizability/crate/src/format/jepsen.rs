@@ -1,12 +1,13 @@
-//! What the events of a Jepsen history mean, whichever way they are written down.
+//! Interprets the events of a Jepsen history, independently of the file format.
 //!
-//! - The order of the file decides what happened before what, as in Knossos and Elle. `:time` is
-//!   kept for display, and moved forward where it does not increase; [`recorded_time`] returns the
-//!   original.
+//! - The order in the file determines what happened before what, as in Knossos and Elle. `:time` is
+//!   kept for display, and is moved forward where it does not increase. [`recorded_time`] returns
+//!   the original time.
 //! - `:fail` means that the operation had no effect. It is never an observation.
-//! - With `jepsen.independent`, every value is a pair `[key value]`. Whether a history is of that
-//!   kind is decided once, by the first invocation or result of a read that tells. That is a guess;
-//!   [`Format::read_unsplit`](super::Format::read_unsplit) and [`split_keys`] let the caller decide.
+//! - With `jepsen.independent`, every value is a pair `[key value]`. The reader guesses once
+//!   whether a history is of that kind, from the first invocation or read result that fits only one
+//!   kind. [`Format::read_unsplit`](super::Format::read_unsplit) and [`split_keys`] let the caller
+//!   decide instead.
 //! - Transactions may leave out `:f`, `:process` and `:type`, as Elle's examples do.
 //! - The nemesis is not a client. Its operations become faults.
 //!
@@ -24,7 +25,7 @@ use super::{Fault, FormatError, Problem};
 
 const MARK: (&str, &str) = ("conventions", "jepsen");
 
-/// Clients that have a name instead of a number are numbered from here.
+/// The first process number that is assigned to clients that have a name instead of a number.
 pub(super) const FIRST_NAMED_PROCESS: u64 = 1_000_000;
 
 const RECORDED_TIME: &str = "recorded_time";
@@ -51,13 +52,14 @@ pub fn is_transaction(value: &Datum) -> bool {
 /// Reads a history whose values are known to be `[key value]`, and moves each key into the event's `key`.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn split_keys(
     source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
     each: Each<'_>,
 ) -> Result<(), FormatError> {
     let mut events = Events { independent: Some(true), ..Events::new(each) };
-    // An entry may wait for its key, so the line that `each` refuses need not be the current one.
+    // An entry may be held back until its key is known, so the line that `each` rejects may not be
+    // the current line.
     let mut refused = None;
     let read = source(&mut |line, entry| {
         events.split(line, entry).map_err(|error| refused.insert(error).problem.clone())
@@ -69,9 +71,9 @@ pub fn split_keys(
 /// Turns the fields of Jepsen's events into entries.
 pub(super) struct Events<'a> {
     each: Each<'a>,
-    /// Whether values are `[key value]`; `None` until an event tells.
+    /// Whether values are `[key value]` pairs, or `None` until an event has shown this.
     independent: Option<bool>,
-    /// The entries up to that event.
+    /// The entries that are held back while `independent` is `None`.
     held: Vec<(usize, Entry)>,
     keys: Keys,
     /// The line and the time of the previous event.
@@ -102,7 +104,7 @@ impl<'a> Events<'a> {
         }
     }
 
-    /// As [`new`](Self::new), but no value is taken for a key and a value.
+    /// Like [`new`](Self::new), but never splits a value into a key and a value.
     pub(super) fn unsplit(each: Each<'a>) -> Self {
         Self { independent: Some(false), ..Self::new(each) }
     }
@@ -187,7 +189,8 @@ impl<'a> Events<'a> {
         let is_short = fields.value.as_ref().is_some_and(is_transaction);
         let kind = if is_short && fields.has_no_type() { Kind::Ok } else { fields.kind()? };
         let process = match &fields.process {
-            // Nothing says that completions without process and invocation share a session.
+            // Completions that have neither a process nor an invocation need not belong to one
+            // session, so each gets its own process.
             None | Some(Datum::Nil)
                 if is_short && kind != Kind::Invoke && !self.open.contains(&0) =>
             {
@@ -219,7 +222,8 @@ impl<'a> Events<'a> {
         Ok(Some(Entry::Event(record)))
     }
 
-    /// The number of a client that has a name; `None` for the nemesis, which only reports `:info`.
+    /// Returns the process number of a named client. Returns `None` for the nemesis, which is
+    /// recognized by its name or by reporting only `:info`.
     fn named_client(&mut self, process: &Datum, kind: Kind) -> Option<u64> {
         let name = process.word().map_or_else(|| process.to_string(), str::to_owned);
         if name == "nemesis" || kind == Kind::Info {
@@ -229,7 +233,8 @@ impl<'a> Events<'a> {
         Some(*self.named.entry(name).or_insert(next))
     }
 
-    /// The fault that an operation of the nemesis starts or ends. Jepsen records each twice.
+    /// Returns the fault that an operation of the nemesis starts or ends. Jepsen records each such
+    /// operation twice, so the repetition returns `None`.
     fn fault(&mut self, f: &str, time: u64) -> Option<Fault> {
         let is_on = |kind: &str| self.faults.iter().any(|it| it == kind);
         let (kind, ended) = match (f, f.strip_prefix("start"), f.strip_prefix("stop")) {

@@ -17,7 +17,7 @@ use super::{FormatError, Problem};
 /// Calls `each` for every map.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,

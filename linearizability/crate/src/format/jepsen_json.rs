@@ -15,15 +15,15 @@ use super::{FormatError, json_layout};
 /// Calls `each` for every object.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
     read_into(&super::encoding::strict(bytes)?, Events::new(each))
 }
 
-/// Like [`read`], but takes no value for an independent key and a value.
+/// Like [`read`], but never splits a value into an independent key and a value.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read_unsplit(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
     read_into(&super::encoding::strict(bytes)?, Events::unsplit(each))
 }

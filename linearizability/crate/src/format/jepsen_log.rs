@@ -26,7 +26,7 @@ const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 /// Calls `each` for every event.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
@@ -43,7 +43,8 @@ pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), Format
                      logged none (use history.edn from the same directory)";
         return Err(Problem::Syntax(cause.to_owned()).at(1));
     };
-    // Whether the line may be a heading, or part of the error of the event above.
+    // Whether the next line may be free text: a heading, or a continuation of the previous event's
+    // error.
     let mut may_be_text = true;
     for (line, content) in (1..).zip(text.lines()) {
         let event = if is_log {
@@ -72,7 +73,7 @@ pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), Format
 /// Reads a history of registers as Knossos does.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_register(
     text: &str,
     vocabulary: Vocabulary,
@@ -100,7 +101,7 @@ pub(super) fn is_bare_event(line: &str) -> bool {
     is_process(process) && is_type(word(rest).0)
 }
 
-/// The event in a line of a log.
+/// Extracts the event from a log line, if the line contains one.
 pub(super) fn logged_event(line: &str) -> Option<&str> {
     let mut names = line.match_indices('j').map(|(at, _)| &line[at..]);
     let rest = names.find_map(|name| LOGGERS.iter().find_map(|it| name.strip_prefix(it)))?;

@@ -1,4 +1,4 @@
-//! JSON objects as the fields of an event.
+//! Parses JSON objects into the fields of an event.
 //!
 //! Events are scanned directly into [`Datum`]s, which is several times faster than building a
 //! `serde_json::Value` and keeps every digit of a number. Escapes and all errors are left to `serde_json`.
@@ -10,10 +10,12 @@ use super::datum::Datum;
 use super::decimal;
 use super::record::Fields;
 
-/// `serde_json` refuses deeper values, so none is ever read with rounded numbers.
+/// The maximum nesting depth. It matches the limit of `serde_json`, so a deeper value is rejected
+/// and never falls back to a parser that rounds numbers.
 const DEPTH_MAX: usize = 127;
 
-/// The object at the start of `text` and its length in bytes, if it is well formed and on one line.
+/// Parses the object at the start of `text`, and returns its fields and its length in bytes.
+/// Returns `None` unless the object is well formed and on one line.
 pub(super) fn common_object(text: &str) -> Option<(Fields, usize)> {
     scan(Scanner { text, at: 0, spans_lines: false })
 }
@@ -28,7 +30,7 @@ pub(super) fn indented_object(text: &str) -> Option<(Fields, usize)> {
     scan(Scanner { text, at: 0, spans_lines: true })
 }
 
-/// The value that is the whole of `text`, if it is well formed.
+/// Parses `text` as exactly one JSON value. Returns `None` if it is malformed.
 pub(super) fn whole_value(text: &str) -> Option<Datum> {
     let mut scanner = Scanner { text, at: 0, spans_lines: true };
     scanner.value(0).filter(|_| scanner.peek().is_none())
@@ -43,7 +45,8 @@ fn scan(scanner: Scanner<'_>) -> Option<(Fields, usize)> {
 fn scan_into(mut scanner: Scanner<'_>, fields: &mut Fields) -> Option<usize> {
     scanner.take(b'{')?;
     loop {
-        // The usual names are compared as whole words, which is faster than finding their ends.
+        // Match the common field names as fixed byte strings, which is faster than scanning for the
+        // end of the name.
         if scanner.skips(b"\"f\":") {
             fields.f = Some(scanner.operation()?);
         } else if scanner.skips(b"\"key\":") {
@@ -68,7 +71,7 @@ fn scan_into(mut scanner: Scanner<'_>, fields: &mut Fields) -> Option<usize> {
     }
 }
 
-/// The fields of any object.
+/// Converts an object that `serde_json` has parsed to the fields of an event.
 pub(super) fn fields_of(object: Map<String, Value>) -> Fields {
     let mut fields = Fields::default();
     for (name, value) in object {
@@ -131,7 +134,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// Consumes a comma (true) or the closing bracket (false).
+    /// Consumes a comma and returns true, or consumes the closing bracket and returns false.
     fn continues(&mut self, close: u8) -> Option<bool> {
         let byte = self.peek()?;
         self.at += 1;
@@ -201,7 +204,8 @@ impl<'a> Scanner<'a> {
         i64::try_from(number).ok().map(|number| if negative { -number } else { number })
     }
 
-    /// Reads any value. Most are small whole numbers, whose code is short enough to be inlined.
+    /// Reads any value. Most values are small integers, so this function handles only those itself
+    /// and stays short enough to inline.
     #[expect(clippy::inline_always, reason = "a call costs as much as a small number")]
     #[inline(always)]
     fn value(&mut self, depth: usize) -> Option<Datum> {

@@ -42,7 +42,7 @@ impl Cursor<'_> {
         self.rest = &self.rest[bytes..];
     }
 
-    /// Skips white space first.
+    /// Skips white space, and returns whether the text has ended.
     fn is_at_end(&mut self) -> bool {
         self.advance(self.rest.len() - self.rest.trim_start().len());
         self.rest.is_empty()

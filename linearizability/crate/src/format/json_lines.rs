@@ -5,9 +5,9 @@
 //! {"process":3,"type":"ok","f":"put","key":"k1","value":17,"time":150}
 //! ```
 //!
-//! The package's README documents all fields. `type` is `invoke`, `ok` (it happened, and this came
-//! back), `fail` (it certainly had no effect) or `info` (the outcome is unknown); lines of type `fault` are
-//! annotations.
+//! The package's README documents all fields. `type` is `invoke`, `ok` (the operation took effect
+//! and returned this result), `fail` (it certainly had no effect) or `info` (its outcome is
+//! unknown). Lines of type `fault` are annotations.
 
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -23,7 +23,7 @@ use crate::models::cell::CellAction;
 /// Calls `each` for every line.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
@@ -35,7 +35,7 @@ pub fn read(
 /// share a line are numbered as if each had its own.
 ///
 /// # Errors
-/// Names the first line that is wrong, or that `each` refuses.
+/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
 pub fn read_any_layout(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
     let text = encoding::strict(bytes)?;
     let first = text.trim_start().lines().next().unwrap_or_default().trim_end();
@@ -52,7 +52,7 @@ pub fn read_any_layout(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> 
     })
 }
 
-/// Reads the lines of one history, and numbers the processes that have a name.
+/// Reads the lines of one history, and assigns numbers to processes that are identified by a name.
 #[derive(Debug, Default)]
 pub struct Reader {
     named: FxHashMap<String, i64>,
@@ -62,15 +62,15 @@ impl Reader {
     /// Reads the next line.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Fails if the line is not a valid entry.
     pub fn entry(&mut self, content: &str) -> Result<Entry, Problem> {
         self.numbered(fields(content)?)
     }
 
-    /// Reads the next lines, and adds their number to `line`.
+    /// Reads all lines of `rest`, and advances `line` by the number of lines read.
     ///
     /// # Errors
-    /// Names the first line that is wrong, or that `each` refuses.
+    /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
     #[doc(hidden)]
     pub fn lines(
         &mut self,
@@ -80,7 +80,8 @@ impl Reader {
     ) -> Result<(), FormatError> {
         while !rest.is_empty() {
             *line += 1;
-            // A common object has no line break in it, so the line need not be looked for first.
+            // The fast parser stops at a line break, so there is no need to find the end of the
+            // line first.
             let mut fields = Fields::default();
             let length = json::common_object_into(rest, &mut fields);
             let length = length.filter(|at| rest.as_bytes().get(*at) == Some(&b'\n'));
@@ -114,10 +115,10 @@ impl Reader {
     }
 }
 
-/// Reads one line. A process with a name needs a [`Reader`].
+/// Parses one line. Use a [`Reader`] instead if processes may be identified by a name.
 ///
 /// # Errors
-/// What is wrong with it.
+/// Fails if the line is not a valid entry.
 pub fn entry(content: &str) -> Result<Entry, Problem> {
     fields(content)?.entry()
 }
@@ -147,7 +148,7 @@ fn fields(content: &str) -> Result<Fields, Problem> {
     Ok(json::fields_of(object))
 }
 
-/// The line of an event.
+/// Formats an event as one line of JSON.
 #[must_use]
 pub fn line_of(record: &Record) -> String {
     let mut object = serde_json::Map::new();
@@ -167,7 +168,7 @@ pub fn line_of(record: &Record) -> String {
     Json::Object(object).to_string()
 }
 
-/// The line of a fault.
+/// Formats a fault as one line of JSON.
 #[must_use]
 pub fn line_of_fault(fault: &Fault) -> String {
     let phase = if fault.ended { "end" } else { "start" };
@@ -179,7 +180,7 @@ pub fn line_of_fault(fault: &Fault) -> String {
 /// Reads a history on cells.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_cells(text: &str, vocabulary: Vocabulary) -> Result<Document<CellAction>, FormatError> {
     read_with(&vocabulary, |each| read(text, each))
 }

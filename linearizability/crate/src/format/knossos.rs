@@ -1,4 +1,4 @@
-//! The conventions of Jepsen histories that depend on the model, as Knossos has them.
+//! The model-specific conventions of Jepsen histories, as Knossos defines them.
 //!
 //! - A read that returns `nil` says nothing about a register: it is legal in every state.
 //! - Any value can be stored and compared, not only integers and strings; writing `nil` clears a
@@ -14,7 +14,8 @@ use super::{Document, FormatError, Problem, Vocabulary};
 use crate::models::cell::{CellAction, CellCall};
 use crate::token::{Names, Token};
 
-/// What two ambiguous answers of a register mean.
+/// The interpretation of two ambiguous responses from a register: a read of `nil`, and a failed
+/// `cas`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conventions {
@@ -26,23 +27,24 @@ pub struct Conventions {
 }
 
 impl Conventions {
-    /// Those of Knossos.
+    /// The conventions of Knossos.
     pub const KNOSSOS: Self = Self { nil_reads_are_unknown: true, failed_cas_is_mismatch: false };
 
-    /// Those of lincheck's own formats.
+    /// The conventions of lincheck's own formats.
     pub const NATIVE: Self = Self { nil_reads_are_unknown: false, failed_cas_is_mismatch: false };
 }
 
 /// Reads a history of registers.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_registers(
     vocabulary: Vocabulary,
     conventions: Conventions,
     source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
 ) -> Result<Document<CellAction>, FormatError> {
-    // Whether the open operation of each process is a cas; a completion need not say.
+    // Whether the open operation of each process is a `cas`. This is tracked because a completion
+    // may omit the operation's name.
     let mut is_cas: FxHashMap<u64, bool> = FxHashMap::default();
     read_with(&Registers(vocabulary), |each| {
         source(&mut |line, mut entry| {

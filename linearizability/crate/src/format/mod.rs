@@ -1,10 +1,10 @@
 //! Reads histories from files, and writes them.
 //!
 //! A reader ([`json_lines`], [`jepsen_edn`], [`jepsen_json`], [`jepsen_log`], [`binary`]) parses a
-//! file into [`Entry`](record::Entry) after entry. A [`Dialect`] knows what the names and values
-//! mean to a model ([`cells`], [`texts`], [`objects`]). Any reader goes with any dialect. [`jepsen`]
-//! and [`knossos`] hold the conventions of those tools. [`transactions`] are read separately, since
-//! each has several operations.
+//! file into a sequence of [`Entry`](record::Entry) values. A [`Dialect`] maps the names and values
+//! in those entries to a model's operations ([`cells`], [`texts`], [`objects`]). Any reader can be
+//! combined with any dialect. [`jepsen`] and [`knossos`] implement the conventions of those tools.
+//! [`transactions`] are read separately, because each consists of several operations.
 //!
 //! Reading never panics on any input; errors name the line and what was expected.
 
@@ -47,31 +47,31 @@ use jepsen::Events;
 /// A history as read from a file.
 #[derive(Clone, Debug)]
 pub struct Document<A> {
-    /// The operations; the index of each is the line that invoked it.
+    /// The operations. The `index` of each is the line number of its invocation.
     pub operations: Vec<Operation<A>>,
     /// The texts of keys and values.
     pub names: Names,
-    /// What was done to the system meanwhile; no part of the verdict.
+    /// The faults that were injected during the history. They do not affect the verdict.
     pub faults: Vec<Fault>,
 }
 
 /// An annotation: a fault began or ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// What kind: `kill`, `partition` ...
+    /// The kind of fault, such as `kill` or `partition`.
     pub kind: String,
-    /// The node it hit, if one.
+    /// The affected node, if the fault affects a single node.
     pub node: Option<u64>,
-    /// Whether this is the end of it.
+    /// Whether this event marks the end of the fault and not its start.
     pub ended: bool,
     /// The time of the event.
     pub time: u64,
 }
 
-/// A way to write histories down.
+/// A file format for histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// One JSON object per event and line; an array of them is read by [`jepsen_json`].
+    /// One JSON object per line, each an event. A JSON array of events is read by [`jepsen_json`].
     JsonLines,
     /// `jepsen.log` or `history.txt`; see [`jepsen_log`].
     JepsenLog,
@@ -79,28 +79,28 @@ pub enum Format {
     JepsenEdn,
     /// `{:process 0, :type :invoke, :f :get, :key "0", :value nil}`: EDN maps, one per line.
     Porcupine,
-    /// See [`binary`].
+    /// The compact format of [`binary`].
     Binary,
 }
 
 impl Format {
-    /// All of them.
+    /// All formats.
     pub const ALL: [Self; 5] =
         [Self::JsonLines, Self::JepsenLog, Self::JepsenEdn, Self::Porcupine, Self::Binary];
 
-    /// Guesses from the content; nothing if it is none of these.
+    /// Detects the format from a file's content. Returns `None` if no format matches.
     #[must_use]
     pub fn detect(bytes: &[u8]) -> Option<Self> {
         detect::format(bytes)
     }
 
-    /// Why a file for which [`detect`](Self::detect) finds no format cannot be read.
+    /// Returns the error message for a file in which [`detect`](Self::detect) finds no format.
     #[must_use]
     pub fn why_undetected(bytes: &[u8]) -> String {
         detect::cause(bytes)
     }
 
-    /// Its name on the command line.
+    /// Returns the format's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -115,7 +115,7 @@ impl Format {
     /// Calls `each` for every entry of a file in this format.
     ///
     /// # Errors
-    /// Names the first line that is wrong, or that `each` refuses.
+    /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
     pub fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
         self.read_by(bytes, each, Events::new)
     }
@@ -124,7 +124,7 @@ impl Format {
     /// If they are, pass this to [`jepsen::split_keys`].
     ///
     /// # Errors
-    /// Names the first line that is wrong, or that `each` refuses.
+    /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
     pub fn read_unsplit(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
         self.read_by(bytes, each, Events::unsplit)
     }
@@ -151,13 +151,13 @@ impl Format {
     }
 }
 
-/// Why a file is no history.
+/// An error that makes a file unreadable as a history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct FormatError {
-    /// The line, counted from 1; in a binary file the entry.
+    /// The line number, counted from 1. In a binary file, the number of the entry.
     pub line: usize,
-    /// What is wrong with it, and what was expected.
+    /// The problem with the line, including what was expected.
     pub problem: Problem,
 }
 
@@ -165,15 +165,15 @@ pub struct FormatError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Problem {
-    /// The line is not in the format.
+    /// The line does not follow the syntax of the format.
     #[error("{0}")]
     Syntax(String),
     /// A field is missing or has the wrong type.
     #[error("{field} is {found}; expected {expected}")]
     Field {
-        /// The field.
+        /// The name of the field.
         field: &'static str,
-        /// What stands there.
+        /// The value that was found.
         found: String,
         /// What was expected instead.
         expected: &'static str,
@@ -183,19 +183,19 @@ pub enum Problem {
     UnknownF {
         /// The name in the file.
         found: String,
-        /// The names of the model.
+        /// The names of the model's operations.
         expected: &'static str,
     },
-    /// An answer to something that was not asked.
+    /// A completion does not match its invocation.
     #[error("{field} is {found}, but line {line} invoked with {invoked}")]
     Mismatch {
-        /// The field.
+        /// The name of the field that differs.
         field: &'static str,
-        /// What stands here.
+        /// The field's value in the completion.
         found: String,
-        /// Where the operation was invoked.
+        /// The line of the invocation.
         line: usize,
-        /// What stands there.
+        /// The field's value in the invocation.
         invoked: String,
     },
     /// A sequence of events that no client can produce.
@@ -204,7 +204,7 @@ pub enum Problem {
     /// The time or memory limit was reached while reading.
     #[error("{0} ran out while reading")]
     GivenUp(Shortage),
-    /// There is nothing in it.
+    /// The file contains no operations.
     #[error("no operation; expected at least one")]
     Empty,
 }

@@ -1,4 +1,5 @@
-//! Sets, queues, mutexes and counters in files. The key may be left out if there is only one.
+//! The dialects for sets, queues, mutexes and counters. The key may be omitted if the history has
+//! only one object.
 
 use std::collections::BTreeSet;
 
@@ -75,7 +76,8 @@ impl Dialect for Sets {
                 let members = record.value.as_ref().and_then(Datum::members).ok_or_else(wrong)?;
                 let mut seen = BTreeSet::new();
                 for member in members {
-                    // No set holds an element twice, so a repetition becomes an element that nothing can have added.
+                    // A set cannot hold an element twice. Turn a duplicate into an element that no
+                    // operation can have added, so that the read is illegal.
                     if !seen.insert(member.any_token(names).ok_or_else(wrong)?) {
                         seen.insert(names.token_of_notation(format!("{member} (again)")));
                     }

@@ -8,7 +8,7 @@ use crate::models::key_value::KeyValueAction;
 /// Reads a key-value history.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_key_values(text: &str) -> Result<Document<KeyValueAction>, FormatError> {
     read_with(&Texts, |each| jepsen_edn::read(text, each))
 }

@@ -1,4 +1,4 @@
-//! One line of a history, whatever the format, before a model has looked at it.
+//! One line of a history, independent of the file format and not yet interpreted by a model.
 
 use super::datum::Datum;
 use super::{Fault, Problem};
@@ -6,18 +6,18 @@ use super::{Fault, Problem};
 /// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A client asked.
+    /// A client invoked an operation.
     Invoke,
-    /// It got an answer.
+    /// The operation completed and returned a result.
     Ok,
-    /// It knows that nothing happened.
+    /// The operation certainly had no effect.
     Fail,
-    /// It gave up waiting.
+    /// The client gave up waiting, so the outcome is unknown.
     Info,
 }
 
 impl Kind {
-    /// Its name in all formats.
+    /// Returns the name of the event type, which is the same in all formats.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -28,7 +28,7 @@ impl Kind {
         }
     }
 
-    /// The kind of that name.
+    /// Parses the name of an event type.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         match name {
@@ -48,20 +48,20 @@ pub struct Record {
     pub process: u64,
     /// The type of this event.
     pub kind: Kind,
-    /// When, on one clock.
+    /// The time of the event, on a clock that all clients share.
     pub time: u64,
     /// The operation, if the line names it.
     pub f: Option<String>,
-    /// The object, if the line names it.
+    /// The key of the object, if the line has one.
     pub key: Option<Datum>,
-    /// What was asked or answered, if the line says.
+    /// The operation's argument or result, if the line has one.
     pub value: Option<Datum>,
     /// The other fields of the line.
     pub more: Vec<(String, Datum)>,
 }
 
 impl Record {
-    /// Another field.
+    /// Looks up `key`, `value` or one of the other fields by name.
     #[must_use]
     pub fn field(&self, name: &str) -> Option<&Datum> {
         match name {
@@ -71,7 +71,7 @@ impl Record {
         }
     }
 
-    /// The error of a field that is missing or has the wrong form.
+    /// Returns the error for a field that is missing or has the wrong form.
     #[must_use]
     pub fn wrong(&self, field: &'static str, expected: &'static str) -> Problem {
         let found = match (field, &self.f) {
@@ -82,22 +82,22 @@ impl Record {
     }
 }
 
-/// What a line says.
+/// The content of one line of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// What a client did or learned.
+    /// An invocation or a completion by a client.
     Event(Record),
-    /// What was done to the system.
+    /// The start or the end of an injected fault.
     Fault(Fault),
 }
 
-/// The fields of a line that is a set of named values, on the way to an [`Entry`].
+/// The named fields of one line, before they are validated and converted to an [`Entry`].
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) process: Option<Datum>,
-    /// The type, if it is that of an event.
+    /// The `type` field, if it is one of the event types.
     kind: Option<Kind>,
-    /// The type, if it is anything else.
+    /// The raw `type` field, which is used if it is not one of the event types.
     other_kind: Option<Datum>,
     pub(super) time: Option<Datum>,
     pub(super) f: Option<Datum>,
@@ -154,7 +154,7 @@ impl Fields {
         self.kind.ok_or_else(|| wrong("type", self.other_kind.as_ref(), KINDS))
     }
 
-    /// The entry, by the rules of lincheck's own formats.
+    /// Converts the fields to an entry, following the rules of lincheck's own formats.
     #[expect(clippy::inline_always, reason = "a call would copy the fields")]
     #[inline(always)]
     pub(super) fn entry(self) -> Result<Entry, Problem> {

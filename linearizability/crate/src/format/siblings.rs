@@ -1,5 +1,5 @@
-//! Values with siblings in files: a `get` answers all siblings, a `put` names the values that it
-//! replaces as `context`.
+//! The dialect for values with siblings. A `get` returns all siblings, and a `put` lists the values
+//! that it replaces in its `context` field.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ impl Dialect for Siblings {
     }
 }
 
-/// A vector of values; missing or null is none.
+/// Parses a field that holds a vector of values. A missing or null field is an empty set.
 fn tokens(
     record: &Record,
     field: &'static str,

@@ -1,4 +1,4 @@
-//! Texts under keys in files: get, put, append, delete, cas.
+//! The dialect for a key-value store of strings: get, put, append, delete and cas.
 
 use std::sync::Arc;
 

@@ -1,12 +1,13 @@
-//! Transactions in files: `f` is `txn`, the value is a vector of operations.
+//! Reads transactions from files. An event's `f` is `txn`, and its value is a vector of operations.
 //!
 //! | model | invoke | ok |
 //! |---|---|---|
 //! | `list-append` | `["append", key, value]`, `["r", key, null]` | `["append", key, value]`, `["r", key, [values]]` |
 //! | `versioned` | `["w", key, value]`, `["r", key, null]` | `["w", key, value, version]`, `["r", key, value, version]` |
 //!
-//! The first are Jepsen's (Elle). A version is a whole number, greater for later writes of a key; 0
-//! with `null` is the state before the first. A read of a list never written may say `null`.
+//! The `list-append` notation is that of Jepsen's Elle. A read of a list that was never written may
+//! return `null`. In `versioned`, a version is an integer that increases with each write of a key.
+//! Version 0 with the value `null` is the state before the first write.
 
 use super::datum::Datum;
 use super::dialect::Each;
@@ -19,39 +20,41 @@ use crate::token::{Names, Token};
 /// Transactions as read from a file.
 #[derive(Clone, Debug)]
 pub struct TransactionDocument<O> {
-    /// The transactions in the order of invocation, the aborted ones too.
+    /// All transactions, including aborted ones, in the order of invocation.
     pub transactions: Vec<Observed<O>>,
     /// The texts of keys and values.
     pub names: Names,
-    /// What was done to the system meanwhile; no part of the verdict.
+    /// The faults that were injected during the history. They do not affect the verdict.
     pub faults: Vec<Fault>,
 }
 
 /// An operation within a transaction.
 pub trait TransactionDialect: Clone + PartialEq {
-    /// The operations, as an error message lists them.
+    /// The valid forms of an operation, as listed in error messages.
     const EXPECTED: &'static str;
 
-    /// Reads one operation; `answered` if it comes from an `ok`.
+    /// Parses one operation. `answered` is true if the operation comes from an `ok` event.
     ///
     /// # Errors
-    /// What it should look like.
+    /// Returns a description of the expected form if the operation is malformed.
     fn read(members: &[Datum], answered: bool, names: &mut Names) -> Result<Self, &'static str>;
 
-    /// Whether an answer belongs to what was asked.
+    /// Returns whether this completed operation matches the invoked operation `asked`.
     fn answers(&self, asked: &Self) -> bool;
 }
 
 /// Reads transactions from some source of entries.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read_with<O: TransactionDialect>(
     source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
 ) -> Result<TransactionDocument<O>, FormatError> {
     let mut names = Names::default();
     let mut faults = Vec::new();
-    // The builder keeps failed operations out; here they count, since their values may be seen.
+    // The builder only validates the events and tracks which transaction is open. It drops failed
+    // operations, so the transactions are stored separately: aborted ones matter, because another
+    // transaction may have read their writes.
     let mut builder: Builder<usize> = Builder::default();
     let mut transactions: Vec<Observed<O>> = Vec::new();
     source(&mut |line, entry| match entry {
@@ -92,7 +95,7 @@ pub fn read_with<O: TransactionDialect>(
                     transactions[at].ending = Ending::Aborted;
                     Event::Fail
                 }
-                // The builder refuses what ends nothing.
+                // The builder rejects a completion that has no invocation.
                 (Kind::Info, Some(_)) | (_, None) => Event::Unknown,
             };
             Ok(builder.event(record.process, record.time, line, event)?)
@@ -182,7 +185,8 @@ impl TransactionDialect for VersionedOperation {
         let key = key(item, names, Self::EXPECTED)?;
         let value = value.any_token(names);
         match f.word() {
-            // Nothing comes after the greatest number, and 0 is the state before all.
+            // A write cannot have version 0, which is the initial state, or a version so large that
+            // no later one could follow it.
             Some("w") if version.is_none_or(|it| (1..1 << 62).contains(&it)) => {
                 Ok(Self::Write { key, value, version })
             }

@@ -1,18 +1,21 @@
 //! Causal consistency of cells, across all keys.
 //!
-//! Each process is a session. An operation *depends* on the earlier operations of its session, on the write that it
-//! read, and on all that those depend on. A history is *causal* if no operation depends on itself, and no read returns
-//! a value that was overwritten among the operations on which the read depends. It is *causal+* if, besides, all
-//! sessions can agree on one order of the writes that do not depend on each other. That implies the four
-//! [session guarantees](super::session).
+//! Each process is a session. An operation *depends* on the earlier operations of its session, on
+//! the write that it read, and transitively on their dependencies. A history is *causal* if no
+//! operation depends on itself, and no read returns a value that was overwritten by one of the
+//! read's dependencies. It is *causal+* if, in addition, all sessions can agree on one order of the
+//! writes that do not depend on each other. This implies the four [session
+//! guarantees](super::session).
 //!
-//! Values are distinct, so a read names its write, and both levels are decided without a search, by the patterns of
-//! Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency" (2017). They call the levels `CC` and `CCv`.
+//! Written values must be distinct, so that each read identifies its write. Both levels are then
+//! decided without a search, by looking for the patterns of Bouajjani, Enea, Guerraoui and Hamza,
+//! "On verifying causal consistency" (2017), who call the levels `CC` and `CCv`.
 //!
 //! # Limits
-//! As for the session guarantees: a write of unknown outcome can be read but demands nothing, reads of absence are left
-//! out where a key is ever deleted, and a value that is written twice makes the history undecided. Each write keeps a
-//! vector clock with an entry for each session.
+//! The limits are those of the session guarantees. A write of unknown outcome may be read, but no
+//! read is required to see it. Reads of an absent key are ignored if that key is ever deleted. A
+//! value that is written twice makes the history undecided. In addition, the check stores a vector
+//! clock for each write, with one entry per session.
 
 mod graph;
 
@@ -38,14 +41,14 @@ use graph::{Graph, Reason, Step};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Causality {
-    /// No read returns what was overwritten in its causal past.
+    /// No read returns a value that was overwritten in its causal past.
     Causal,
-    /// All sessions also order concurrent writes alike.
+    /// Causal, and in addition all sessions put concurrent writes in the same order.
     Convergent,
 }
 
 impl Causality {
-    /// The level of this name on the command line.
+    /// Returns the level that has this name on the command line.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [("causal", Self::Causal), ("causal-plus", Self::Convergent)]
@@ -59,11 +62,13 @@ type History = [Operation<CellAction>];
 
 /// Why a history does not pass. Operations are given by their positions.
 enum Flaw {
-    /// Two writes of one value. A write of the initial value is given twice.
+    /// Two writes wrote the same value. For a write of the initial value, both positions are the
+    /// same.
     Ambiguous(usize, usize),
-    /// A read of what no operation had begun to write.
+    /// A read returned a value that no operation had begun to write.
     Invented(usize),
-    /// A read, a write that overwrote what it returned, and the steps that show both dependencies.
+    /// A read returned a value that the write `newer` had overwritten. `steps` shows that `newer`
+    /// depends on the old write, and that the read depends on `newer`.
     Stale {
         read: usize,
         newer: usize,
@@ -73,13 +78,14 @@ enum Flaw {
     GivenUp(Shortage),
 }
 
-/// Where an operation stands.
+/// An operation's session, its position in that session, and the source of the value that it read.
 #[derive(Clone, Copy, Default)]
 struct Place {
     session: usize,
-    /// Its position in the session, counted from 1.
+    /// The operation's position in the session, counted from 1.
     rank: usize,
-    /// For a read that counts, the position of its write, or `None` if it saw the initial value.
+    /// The origin of the value that the operation read, or `None` if it read nothing that the check
+    /// uses.
     source: Option<Source>,
 }
 
@@ -98,7 +104,8 @@ struct Sessions {
     writes: FxHashMap<Token, FxHashMap<usize, Vec<usize>>>,
 }
 
-/// For each operation, what it read, if that says anything.
+/// Finds the source of the value that each operation read. The entry is `None` if the operation
+/// read nothing, or if the read is ignored.
 fn sources(history: &History, initial: CellValue) -> Result<Vec<Option<Source>>, Flaw> {
     let (mut writers, mut deleted) = (FxHashMap::default(), FxHashSet::default());
     for (at, Operation { action, .. }) in history.iter().enumerate() {
@@ -163,10 +170,11 @@ impl Sessions {
         Ok(all)
     }
 
-    /// Compares each read with the last write of its key that it depends on in each session. Returns the orders of
-    /// concurrent writes that the reads imply.
+    /// Compares each read with the last write to its key, from each session, that the read depends
+    /// on. Returns the order that the reads imply between concurrent writes.
     fn conflicts(&self, history: &History, limits: &ResourceLimits) -> Result<Vec<Step>, Flaw> {
-        // A clock says, for each session, how many of its operations are in the past.
+        // The vector clock of an operation counts, for each session, the operations in its causal
+        // past.
         let mut clocks: Vec<Vec<usize>> = vec![Vec::new(); history.len()];
         let mut conflicts = Vec::new();
         for (count, at) in self.graph.sorted().map_err(Flaw::Cycle)?.into_iter().enumerate() {
@@ -181,7 +189,8 @@ impl Sessions {
                     .iter_mut()
                     .zip(&clocks[step.from])
                     .for_each(|(own, other)| *own = (*own).max(*other));
-                // Only writes are needed again, and the last operation of a session, which may have several successors.
+                // Free the clocks that will not be used again. Only the clocks of writes are kept,
+                // and those of operations with several successors.
                 if self.places[step.from].session == session && self.is_spent(history, step.from) {
                     clocks[step.from] = Vec::new();
                 }
@@ -220,7 +229,7 @@ impl Sessions {
         Ok(conflicts)
     }
 
-    /// Whether the clock of an operation is needed by no more than the next one of its session.
+    /// Returns whether an operation's clock is needed only by the next operation of its session.
     fn is_spent(&self, history: &History, at: usize) -> bool {
         history[at].action.wrote().is_none() && self.graph.successors(at) == 1
     }
@@ -248,7 +257,8 @@ fn check(
         graph.extend(Some(from), to, reason);
     }
     let Err(cycle) = graph.sorted() else { return Ok(()) };
-    // An order of two writes is shown with the dependencies that let the read see both.
+    // For an inferred order of two writes, also show the dependencies through which the read saw
+    // both.
     let expand = |step: Step| match step.reason {
         Reason::Overwritten(read) => [sessions.graph.path(step.from, read), vec![step]].concat(),
         Reason::Session | Reason::Read => vec![step],
@@ -256,7 +266,7 @@ fn check(
     Err(Flaw::Cycle(cycle.into_iter().flat_map(expand).collect()))
 }
 
-/// Decides a history and tells the evidence.
+/// Checks a history, and returns the verdict with its evidence.
 #[must_use]
 pub fn judge(
     document: &Document<CellAction>,

@@ -1,31 +1,36 @@
-//! What holds of an eventually consistent store once all is quiet.
+//! Checks that an eventually consistent store has converged once the writes have stopped.
 //!
 //! Source: Terry et al., "Managing update conflicts in Bayou" (1995), section 4 (eventual
 //! consistency), and Shapiro, Preguica, Baquero, Zawirski, "Conflict-free replicated data types"
 //! (2011), definition 2.2; the accounting of siblings is that of `DeCandia` et al., "Dynamo" (2007),
 //! section 4.4.
 //!
-//! The *final read* of a process is its last read of a key, if that was invoked after every
-//! acknowledged write of the key had returned. A key converged if there is one order of all its
-//! writes, in which no write comes before another that had returned before it was invoked, so that
-//! each final read saw what all acknowledged writes and some of unknown outcome leave, one after the
-//! other in that order. What an unknown write does may reach the processes at different times, so
-//! each read may have its own ones. Besides, no read, final or not, sees a value that no operation had
-//! begun to write.
+//! The *final read* of a process is its last read of a key, provided that it was invoked after
+//! every acknowledged write of the key had returned. A key has converged if its writes have a
+//! single order that meets two conditions:
 //!
-//! Trying every order is not needed:
+//! - The order respects real time: no write comes before another that had returned before it was
+//!   invoked.
+//! - Each final read saw the result of applying, in that order, all acknowledged writes and some of
+//!   the writes of unknown outcome. An unknown write may reach the processes at different times, so
+//!   each read may include different ones.
 //!
-//! - *Cells, and each element of a set*: a write leaves its value, whatever was there. An unknown
-//!   write may come last for the reads that saw its value. All other final reads saw the value of the
-//!   one acknowledged write that comes last: any that had not returned when the last of them was
-//!   invoked. The elements of a set have an order each; they fit together, since intervals are local (Herlihy and
-//!   Wing 1990, theorem 1).
+//! In addition, no read, final or not, may see a value that no operation had begun to write.
+//!
+//! The check does not need to try every order:
+//!
+//! - *Cells, and each element of a set*: a write sets the value regardless of the previous one. A
+//!   final read that saw the value of an unknown write is explained by putting that write last. All
+//!   other final reads must have seen the same acknowledged write, and that write must be able to
+//!   come last: it must not have returned before the latest invocation of an acknowledged write.
+//!   Each element of a set has its own order. These orders can be combined, because linearizability
+//!   is a local property (Herlihy and Wing 1990, theorem 1).
 //! - *Siblings*: see `siblings`.
 //!
 //! # Limits
-//! A key that was written and has no final read is undecided: no read follows the last write.
-//! A final read that came too early for the store to be quiet looks like disagreement: let the
-//! workload wait before it reads.
+//! A key that was written but has no final read is undecided, because no read follows its last
+//! write. A final read that ran before the store had settled looks like a disagreement, so the
+//! workload should wait before its final reads.
 
 mod siblings;
 
@@ -47,26 +52,27 @@ use crate::token::{Names, Token};
 
 pub use siblings::{SiblingAction, SiblingCall};
 
-/// What an operation means to convergence.
+/// The effect of an operation, as far as convergence is concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deed {
-    /// Left a value, or none, in a place that holds one: the cell, or that element of a set.
+    /// The operation set or cleared a slot that holds a single value: a cell, or one element of a
+    /// set.
     Write {
-        /// The element.
+        /// The element of the set, or `None` for a cell.
         element: Option<Token>,
-        /// The value.
+        /// The value that was written, or `None` for a removal.
         value: Option<Token>,
     },
-    /// Added a value beside others, in the place of those that its client had read.
+    /// The operation added a sibling, which replaces the values that its client had read.
     Put {
         /// The value.
         value: Token,
-        /// What it replaces.
+        /// The values that the new sibling replaces.
         context: BTreeSet<Token>,
     },
-    /// Saw all values there were.
+    /// The operation read all current values.
     Read(BTreeSet<Token>),
-    /// None of these.
+    /// The operation is irrelevant to convergence.
     Nothing,
 }
 
@@ -74,7 +80,7 @@ pub enum Deed {
 pub trait Converge {
     /// The key.
     fn key(&self) -> Token;
-    /// What it did; `known` if its answer came.
+    /// Returns the effect of the action. `known` is true if the operation returned a result.
     fn deed(&self, known: bool) -> Deed;
 }
 
@@ -107,47 +113,48 @@ impl Converge for SetAction {
     }
 }
 
-/// What is wrong at the end.
+/// A way in which a key failed to converge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// Two final reads saw different values: their positions.
+    /// Two final reads saw different values. Holds their positions.
     Disagreement(usize, usize),
-    /// A read saw a value that no operation had begun to write: its position, and the value.
+    /// A read saw a value that no operation had begun to write. Holds the read's position and the
+    /// value.
     Invented(usize, Token),
-    /// An acknowledged write is gone, and so is all that can have replaced it: the positions of the
-    /// write and of a final read.
+    /// A final read saw neither an acknowledged write nor any write that could have replaced it.
+    /// Holds the positions of the write and of the read.
     Lost(usize, usize),
-    /// A value is there that was certainly replaced: the positions of its write, of what replaced
-    /// it, and of a final read.
+    /// A final read saw a value that had certainly been replaced. Holds the positions of the
+    /// value's write, of the write that replaced it, and of the read.
     Risen(usize, usize, usize),
 }
 
-/// What became known.
+/// The result of a convergence check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// All keys converged.
     Legal,
-    /// One did not.
+    /// Some key did not converge.
     Illegal(Violation),
-    /// A key was written, by the operation at that position among others, and never read at the
-    /// end.
+    /// A key was written but has no final read. Holds the position of one of its writes.
     NoFinalRead(usize),
 }
 
 /// The operations of one key. Positions are those in the history.
 #[derive(Default)]
 struct OneKey {
-    /// For each place that holds one value the writes, with what they left.
+    /// The writes to each single-valued slot (the cell, or an element of the set), with the values
+    /// that they wrote.
     places: BTreeMap<Option<Token>, Vec<(usize, Option<Token>)>>,
     puts: siblings::Puts,
-    /// All that wrote.
+    /// The positions of all operations that wrote.
     writes: Vec<usize>,
-    /// When the first write of each value was invoked. The initial value has the time 0.
+    /// The invocation time of the first write of each value. The initial value has time 0.
     begun: BTreeMap<Token, u64>,
     reads: Vec<Read>,
 }
 
-/// A read that has an answer.
+/// A read that returned a result.
 struct Read {
     at: usize,
     returned: u64,
@@ -157,7 +164,7 @@ struct Read {
 /// Decides whether a history converged.
 ///
 /// # Panics
-/// Never: it has no limits.
+/// Does not panic. The inner check can only fail by reaching a limit, and it is given none.
 #[must_use]
 pub fn check<A: Converge>(history: &[Operation<A>]) -> Verdict {
     check_within(history, &ResourceLimits::ENDLESS).expect("it had all the time")
@@ -166,7 +173,7 @@ pub fn check<A: Converge>(history: &[Operation<A>]) -> Verdict {
 /// Like [`check`], within resource limits.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the resource that ran out.
 pub fn check_within<A: Converge>(
     history: &[Operation<A>],
     limits: &ResourceLimits,
@@ -275,7 +282,8 @@ impl OneKey {
     }
 }
 
-/// What is wrong with a place that holds one value.
+/// Checks the final reads of one single-valued slot (a cell, or an element of a set), and returns
+/// the violation, if any.
 fn one_place<A>(
     history: &[Operation<A>],
     element: Option<Token>,
@@ -287,7 +295,8 @@ fn one_place<A>(
         let begun = perhaps.entry(*value).or_insert(u64::MAX);
         *begun = history[*at].invoked.min(*begun);
     }
-    // The first read that owes what it saw to no unknown write; all others like it saw the same.
+    // The first final read that no unknown write can explain. All other such reads must have seen
+    // the same value.
     let mut settled: Option<(usize, Option<Token>)> = None;
     for read in finals {
         let saw = match element {
@@ -316,7 +325,7 @@ fn one_place<A>(
     })
 }
 
-/// Decides a history and tells the evidence; `say` puts an operation into words.
+/// Checks a history, and returns the verdict with its evidence. `say` formats an operation.
 #[must_use]
 pub fn judge<A: Converge>(
     document: &Document<A>,
@@ -427,7 +436,8 @@ fn illegal<A: Converge>(
     evidence(document, say, positions, prose)
 }
 
-/// The finding that lists and draws the operations at these positions. The last one fails.
+/// Builds an illegal finding that lists and draws the operations at `positions`. The last of them
+/// is shown as the failing one.
 fn evidence<A: Converge>(
     document: &Document<A>,
     say: &impl Fn(&Operation<A>) -> String,

@@ -1,13 +1,13 @@
 //! Consistency levels besides linearizability.
 //!
-//! | level | asks | decided by | limits |
+//! | level | requires | decided by | limits |
 //! |---|---|---|---|
-//! | linearizable | one copy of the data, in real time | [`checker`](crate::checker) | |
-//! | sequential | one copy, in the order of each process | [`sequential`] | all keys at once; exponential in the processes |
-//! | session guarantees | what one process may expect | [`session`] | cells, distinct values, key by key |
+//! | linearizable | one copy of the data, in real-time order | [`checker`](crate::checker) | |
+//! | sequential | one copy, in the order of each process | [`sequential`] | all keys at once; exponential in the number of processes |
+//! | session guarantees | a consistent view within each process | [`session`] | cells, distinct values, key by key |
 //! | causal, causal+ | no read misses a write on which it depends | [`causal`] | cells, distinct values |
-//! | convergence | what holds once all is quiet | [`convergence`] | cells, sets, siblings |
-//! | serializable, strict serializable | transactions in a row | [`transactions`] | versions known |
+//! | convergence | reads agree once the writes have stopped | [`convergence`] | cells, sets, siblings |
+//! | serializable, strict serializable | a serial order of the transactions | [`transactions`] | versions must be known |
 //! | read uncommitted to strict serializable | no forbidden anomaly | [`isolation`] | may be undecided if versions are not known |
 
 pub mod causal;
@@ -20,7 +20,7 @@ pub mod transactions;
 use session::Guarantee;
 use transactions::RealTime;
 
-/// What a history is asked for.
+/// A consistency level that a history can be checked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     /// Linearizability.
@@ -36,7 +36,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// Its name on the command line.
+    /// Returns the level's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

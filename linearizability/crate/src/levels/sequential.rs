@@ -1,21 +1,26 @@
 //! Sequential consistency: one copy of the data, in the order of each process.
 //!
 //! Source: Lamport, "How to make a multiprocessor computer that correctly executes multiprocess
-//! programs" (1979). All answers must be those of *some* order of all operations that keeps the
-//! order of each process; real time says nothing.
+//! programs" (1979). All results must be explained by *some* order of all operations that preserves
+//! the order of each process. Real time is ignored.
 //!
-//! Unlike linearizability this is not local: two keys can each be sequential and both together not.
-//! So the search goes over all keys at once. A place of the search is how far each process got,
-//! which unknown operations happened, and the state of every key; places are remembered, so none is
-//! searched twice. A pure operation that is next in its process and legal is taken at once: moved
-//! forward to here it is still legal, and nothing after it is changed.
+//! Unlike linearizability, this property is not local: two keys can each be sequentially consistent
+//! while their combination is not. The search therefore covers all keys at once.
+//!
+//! A *place* is a state of the search. It records how far each process has advanced, which
+//! operations of unknown outcome have taken effect, and the state of every key. Visited places are
+//! remembered, so none is searched twice. A pure operation that is next in its process and is legal
+//! is applied immediately, without branching. This is safe because the operation changes no state,
+//! so moving it earlier affects no other operation.
 //!
 //! # Limits
-//! Deciding this is NP-complete even for registers of distinct values (Gibbons and Korach 1997,
-//! "Testing shared memories"). The search is exponential in the number of processes that are far
-//! apart; a history that is linearizable is decided by that, quickly. Operations of one process
-//! come in the order of their invocation; one of unknown outcome may take effect at any time after
-//! those before it, also after later ones of its process, or never.
+//! The problem is NP-complete even for registers with distinct values (Gibbons and Korach 1997,
+//! "Testing shared memories"). The search is exponential in the number of processes that drift far
+//! apart. A linearizable history is decided quickly, because linearizability is checked first.
+//!
+//! The operations of one process are ordered by their invocation. An operation of unknown outcome
+//! may take effect at any time after the earlier operations of its process, even after the later
+//! ones, or never.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -34,28 +39,29 @@ use crate::replay::{Perform, opening, replay_by_process_on};
 use crate::shrink::{Counterexample, remove_chunks};
 use crate::sort;
 
-/// What became known.
+/// The result of a check for sequential consistency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Positions of the operations in an order that explains all answers; it has been replayed.
+    /// The history is legal. Holds the positions of the operations in an order that explains all
+    /// results, and that has been verified by replaying it.
     Legal(Vec<usize>),
-    /// There is none. The search never got beyond this operation, in none of its places.
+    /// No legal order exists. Holds the position of the operation that the search never got past.
     Illegal(usize),
     /// The budget ran out.
     Undecided(&'static str),
 }
 
-/// The states of all keys that are not initial.
+/// The state of every key that is not in its initial state.
 type States<M> = Rc<BTreeMap<<M as Model>::Key, <M as Model>::State>>;
 
-/// How far a search got.
+/// A state of the search.
 struct Place<M: Model> {
-    /// For each process how many of its known operations took effect.
+    /// For each process, the number of its known operations that have taken effect.
     done: Rc<[u32]>,
-    /// The unknown operations that took effect, as a bit each.
+    /// A bit set of the operations of unknown outcome that have taken effect.
     happened: Rc<[u64]>,
     states: States<M>,
-    /// Operations taken on the way here, the last one first.
+    /// The operations that led to this place, as a linked list with the last one first.
     path: Option<Rc<Step>>,
 }
 
@@ -69,27 +75,29 @@ struct Search<'a, M: Model> {
     model: &'a M,
     /// The known operations of each process, in order.
     processes: Vec<Vec<usize>>,
-    /// Each unknown operation that changes something, its process, and how many known operations
-    /// of that process come before it.
+    /// The operations of unknown outcome that can change the state. Each entry holds the
+    /// operation's position, its process, and the number of known operations that precede it in
+    /// that process.
     unknown: Vec<(usize, usize, u32)>,
 }
 
-/// Places are looked at until there are so many steps, however little memory they take.
+/// The number of search steps between two checks of the limits.
 const STEPS_BETWEEN_LOOKS: u64 = 1024;
 
-/// What a remembered place takes beyond its own arrays, roughly.
+/// The approximate number of bytes that a remembered place needs in addition to its arrays.
 const PLACE_BYTES: u64 = 160;
 
 /// Decides whether a history is sequentially consistent.
 ///
 /// # Panics
-/// When the order found does not replay. That is a bug of this crate.
+/// Panics if the order that was found does not replay, which indicates a bug in this crate.
 #[must_use]
 pub fn check<M: Model>(history: &[Operation<M::Action>], model: &M, budget: &Budget) -> Verdict
 where
     M::Action: Perform,
 {
-    // A quarter of the time for the easy way: what is linearizable is sequential.
+    // Spend up to a quarter of the time on a shortcut: a linearizable history is also sequentially
+    // consistent.
     let start = Instant::now();
     let part = Budget { time: budget.time.map(|time| time / 4), steps: 1 << 22, ..*budget };
     if let checker::Verdict::Legal(legal) = checker::check(history, model, &part)
@@ -176,14 +184,15 @@ impl<'a, M: Model> Search<'a, M> {
         Verdict::Illegal(furthest.1)
     }
 
-    /// The next operation that was invoked first.
+    /// Of the next operations of all processes, returns the one that was invoked first.
     fn next_of(&self, place: &Place<M>) -> Option<usize> {
         let next = self.processes.iter().zip(place.done.iter());
         next.filter_map(|(operations, done)| operations.get(*done as usize).copied())
             .min_by_key(|at| self.history[*at].invoked)
     }
 
-    /// The states after an operation; nothing if its answer contradicts them.
+    /// Returns the states after the operation at position `at`, or `None` if its result contradicts
+    /// `states`.
     fn step(&self, states: &States<M>, at: usize) -> Option<States<M>> {
         let action = &self.history[at].action;
         let key = self.model.key(action);
@@ -202,7 +211,8 @@ impl<'a, M: Model> Search<'a, M> {
         Some(Rc::new(states))
     }
 
-    /// Takes pure operations that are next and legal, as long as there is one.
+    /// Repeatedly applies any pure operation that is next in its process and is legal, until none
+    /// is left.
     fn take_pure(&self, mut place: Place<M>) -> Place<M> {
         let mut process = 0;
         let mut idle = 0;
@@ -230,7 +240,8 @@ impl<'a, M: Model> Search<'a, M> {
         Place { done: done.into(), happened: place.happened.clone(), states, path }
     }
 
-    /// Adds what can come next; what was invoked first is looked at first.
+    /// Pushes the successors of `place` onto `open`, so that operations that were invoked earlier
+    /// are tried first.
     fn expand(&self, place: &Place<M>, open: &mut Vec<Place<M>>) {
         let (mut next, mut order) = (Vec::new(), Vec::new());
         for (process, operations) in self.processes.iter().enumerate() {
@@ -247,7 +258,8 @@ impl<'a, M: Model> Search<'a, M> {
                 continue;
             }
             let states = self.step(&place.states, at);
-            // Without an effect it need not have happened.
+            // If an operation of unknown outcome would change nothing here, there is no reason to
+            // apply it.
             let Some(states) = states.filter(|states| *states != place.states) else { continue };
             let mut happened: Vec<u64> = place.happened.to_vec();
             happened[word] |= bit;
@@ -256,7 +268,8 @@ impl<'a, M: Model> Search<'a, M> {
             order.push((false, Reverse(self.history[at].invoked), next.len()));
             next.push(Some(after));
         }
-        // The last one is popped first: known ones before unknown ones, early ones before late.
+        // `open` is a stack, so sort in reverse: known operations are popped before unknown ones,
+        // and early operations before late ones.
         order.sort_unstable();
         for (.., number) in order {
             open.extend(next[number].take());
@@ -275,7 +288,8 @@ fn order_of<M: Model>(place: &Place<M>) -> Vec<usize> {
     order
 }
 
-/// Long chains are taken apart one by one: dropping them link by link would recurse.
+/// Frees the chain in a loop. The default drop would recurse, and could overflow the stack on a
+/// long chain.
 impl Drop for Step {
     fn drop(&mut self) {
         let mut next = self.before.take();
@@ -285,12 +299,14 @@ impl Drop for Step {
     }
 }
 
-/// Steps to confirm that a part is still illegal; a part that needs more is not taken.
+/// The step limit for confirming that a smaller candidate is still illegal. A candidate that needs
+/// more steps is rejected.
 const STEPS_PER_ATTEMPT: u64 = 1 << 14;
 
-/// Takes out operations while the rest stays illegal. With an operation goes what may owe its
-/// legality to it, so that the rest would be legal if the whole were: see [`crate::shrink`], where
-/// real time is one more thing that the rest keeps.
+/// Removes operations for as long as the rest stays illegal. Each operation is removed together
+/// with those whose legality may depend on it, so the rest would be legal if the whole history
+/// were. [`crate::shrink`] does the same for linearizability, where real-time order must be
+/// preserved as well.
 fn shrink<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
@@ -325,10 +341,10 @@ fn without(kept: &[usize], gone: Range<usize>, model: &dyn ErasedModel) -> Vec<u
     rest
 }
 
-/// Looking for a smaller counterexample is worth this much.
+/// The time limit for shrinking a counterexample.
 const SHRINK_TIME: std::time::Duration = std::time::Duration::from_secs(5);
 
-/// Decides a history and tells the evidence.
+/// Checks a history, and returns the verdict with its evidence.
 #[must_use]
 pub fn judge<M: Model>(
     document: &Document<M::Action>,

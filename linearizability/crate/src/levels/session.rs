@@ -1,30 +1,32 @@
-//! What one process may expect of a replicated store: the four session guarantees.
+//! Checks the four session guarantees, which describe what a single process may expect of a
+//! replicated store.
 //!
 //! Source: Terry, Demers, Petersen, Spreitzer, Theimer, Welch, "Session guarantees for weakly
-//! consistent replicated data" (1994), section 3; the form by an order of versions follows Viotti
-//! and Vukolic, "Consistency in non-transactional distributed storage systems" (2016), section 3.4.
+//! consistent replicated data" (1994), section 3. The formulation in terms of an order of versions
+//! follows Viotti and Vukolic, "Consistency in non-transactional distributed storage systems"
+//! (2016), section 3.4.
 //!
-//! A cell passes through versions in *some* order, the same for all processes; the order is not recorded,
-//! and real time says nothing. Values are distinct, so a value names its version, and each
-//! guarantee asks something of that order, for each process and key:
+//! A cell passes through its versions in *some* order, which is the same for all processes. That
+//! order is not recorded, and real time is ignored. Written values must be distinct, so that a
+//! value identifies its version. Each guarantee constrains the order, for each process and key:
 //!
-//! | guarantee | a process | then the order has |
+//! | guarantee | if a process | then in the order |
 //! |---|---|---|
 //! | read your writes | wrote `a`, then reads `b` | `b` is `a` or later |
 //! | monotonic reads | read `a`, then reads `b` | `b` is `a` or later |
 //! | monotonic writes | wrote `a`, then writes `b` | `b` is later |
 //! | writes follow reads | read `a`, then writes `b` | `b` is later |
 //!
-//! A guarantee holds if some order has all that it asks, that is if there is no cycle; a cycle is
-//! the counterexample. Nothing read may be invented: a read of what no operation had begun to write is a
-//! violation at every level.
+//! A guarantee holds if some order satisfies all its constraints, which means that the constraints
+//! have no cycle. A cycle is the counterexample. In addition, a read of a value that no operation
+//! had begun to write violates every guarantee.
 //!
 //! # Limits
-//! Each key by itself: what a write to one key says of another is left to
-//! [`causal`](super::causal). Writes of
-//! unknown outcome can be read, but ask nothing. Reads of absence are left out where a key is ever
-//! deleted, and refused conditions where no old value was reported. A value that is written twice makes
-//! the key's order ambiguous: undecided.
+//! Each key is checked separately. Dependencies between keys are left to [`causal`](super::causal).
+//! A write of unknown outcome may be read, but adds no constraints. Reads of an absent key are
+//! ignored if that key is ever deleted, and so are failed conditional writes that did not report
+//! the old value. A value that is written twice makes the key's order ambiguous, and the verdict
+//! undecided.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt::Write as _;
@@ -48,9 +50,9 @@ pub enum Guarantee {
     ReadYourWrites,
     /// A process reads what it read before, or something newer.
     MonotonicReads,
-    /// Writes of a process take effect in its order.
+    /// The writes of a process take effect in the order in which it issued them.
     MonotonicWrites,
-    /// A write takes effect after what its process had read.
+    /// A write takes effect after the writes that its process had read.
     WritesFollowReads,
 }
 
@@ -63,7 +65,7 @@ impl Guarantee {
         Self::WritesFollowReads,
     ];
 
-    /// Its name on the command line.
+    /// Returns the guarantee's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -75,28 +77,30 @@ impl Guarantee {
     }
 }
 
-/// What became known.
+/// The result of checking session guarantees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every key has an order of versions with all that was asked.
+    /// Every key has an order of versions that satisfies all constraints.
     Legal,
-    /// A read of what no operation had begun to write before it returned: its position.
+    /// The read at this position saw a value that no operation had begun to write before the read
+    /// returned.
     Invented(usize),
-    /// What was asked goes round in a circle.
+    /// The constraints form a cycle.
     Cycle(Vec<Demand>),
-    /// Two writes of one value, by position: the order of versions is ambiguous. If a write of the
-    /// initial value may have been read, both positions are that write's.
+    /// The writes at these two positions wrote the same value, so the order of versions is
+    /// ambiguous. If a write of the initial value may have been read, both positions refer to that
+    /// write.
     Ambiguous(usize, usize),
 }
 
-/// One thing that the order of a key's versions must have.
+/// A constraint on the order of a key's versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
     /// The guarantee that requires this order.
     pub guarantee: Guarantee,
     /// The position of the earlier operation of the process.
     pub first: usize,
-    /// The position of its later one.
+    /// The position of the later operation of the same process.
     pub second: usize,
     /// The version that is earlier.
     pub earlier: CellValue,
@@ -104,14 +108,14 @@ pub struct Demand {
     pub later: CellValue,
 }
 
-/// An edge of a key's graph; nodes that are no versions stand for "all that the process had read,
-/// or written, by then".
+/// An edge in the constraint graph of a key. A node is either a version, or an auxiliary node that
+/// stands for everything that a process had read (or written) up to some point.
 #[derive(Clone, Copy)]
 struct Edge {
     from: usize,
     to: usize,
     guarantee: Guarantee,
-    /// The operation that the edge begins or ends with, if it is one with a version.
+    /// The operation that read or wrote the version at one end of the edge, if there is one.
     operation: Option<usize>,
 }
 
@@ -120,19 +124,20 @@ struct OneKey<'a> {
     history: &'a [Operation<CellAction>],
     /// The version of each written value; 0 is the initial one.
     versions: HashMap<Token, usize>,
-    /// What each version is called; nothing for other nodes.
+    /// The value of each node that is a version, and `None` for auxiliary nodes.
     values: Vec<Option<CellValue>>,
     edges: Vec<Edge>,
-    /// The value of the version before all others.
+    /// The value of the initial version.
     initial: CellValue,
-    /// Whether the key is ever deleted. A read of absence then names no version.
+    /// Whether the key is ever deleted. If so, a read that finds the key absent does not identify a
+    /// version.
     is_deleted: bool,
 }
 
 /// Decides whether a history has the guarantees.
 ///
 /// # Panics
-/// Never: it has no limits.
+/// Does not panic. The inner check can only fail by reaching a limit, and it is given none.
 #[must_use]
 pub fn check(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> Verdict {
     check_within(history, guarantees, &ResourceLimits::ENDLESS).expect("it had all the time")
@@ -141,7 +146,7 @@ pub fn check(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> Ver
 /// Like [`check`], within resource limits.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the resource that ran out.
 pub fn check_within(
     history: &[Operation<CellAction>],
     guarantees: &[Guarantee],
@@ -231,7 +236,7 @@ impl<'a> OneKey<'a> {
         Ok(key.cycle().map_or(Verdict::Legal, Verdict::Cycle))
     }
 
-    /// The version that an operation saw, if that says anything.
+    /// Returns the version that an operation saw, if its result identifies one.
     fn seen(&self, at: usize) -> Option<usize> {
         match self.history[at].action.saw()? {
             None if self.is_deleted => None,
@@ -263,7 +268,8 @@ impl<'a> OneKey<'a> {
         self.edges.push(Edge { from, to, guarantee, operation });
     }
 
-    /// A node that comes after `before` and, through `operation`, after `version`.
+    /// Adds an auxiliary node that comes after the node `before` and after `version`. The edge from
+    /// `version` is labeled with `operation`.
     fn collect(
         &mut self,
         before: Option<usize>,
@@ -280,12 +286,14 @@ impl<'a> OneKey<'a> {
         node
     }
 
-    /// What one process asks of the order.
+    /// Adds the constraints that one process's operations place on the order.
     fn demand(&mut self, session: &[usize], guarantees: &[Guarantee]) {
         let asks = |guarantee| guarantees.contains(&guarantee);
-        // All that was read or written so far, as one node each.
+        // One auxiliary node for everything that the process has read so far, and one for
+        // everything that it has written.
         let (mut all_read, mut all_written) = (None, None);
-        // Own writes, and what was all written before each.
+        // The process's own writes: the version, the operation, and the node for everything that
+        // the process wrote before.
         let mut own: Vec<(usize, usize, Option<usize>)> = Vec::new();
         // A version, and the operation that read or wrote it.
         let mut last_read: Option<(usize, usize)> = None;
@@ -298,7 +306,8 @@ impl<'a> OneKey<'a> {
                 if asks(Guarantee::MonotonicReads)
                     && let Some((version, operation)) = last_read.filter(|(last, _)| *last != seen)
                 {
-                    // Through a node of its own, so that both operations are known.
+                    // Route the constraint through an auxiliary node, so that each of the two edges
+                    // records one of the two operations.
                     let node = self.collect(None, version, Guarantee::MonotonicReads, operation);
                     self.edge(node, seen, Guarantee::MonotonicReads, Some(at));
                 }
@@ -339,7 +348,8 @@ impl<'a> OneKey<'a> {
         }
     }
 
-    /// A read of an own write needs the others before it, but not itself.
+    /// Adds the constraints that the version `seen` is no older than any write of the process. If
+    /// `seen` is one of those writes, it must come after the others, but gets no edge to itself.
     fn read_your_writes(
         &mut self,
         at: usize,
@@ -363,7 +373,8 @@ impl<'a> OneKey<'a> {
         }
     }
 
-    /// A cycle among the demands, as short as one through its first node can be.
+    /// Finds a version that lies on a cycle of constraints, and returns a shortest cycle through
+    /// it.
     fn cycle(&self) -> Option<Vec<Demand>> {
         let mut out: Vec<Vec<usize>> = vec![Vec::new(); self.values.len()];
         for (at, edge) in self.edges.iter().enumerate() {
@@ -392,7 +403,8 @@ impl<'a> OneKey<'a> {
         Some(self.demands(&steps))
     }
 
-    /// A version on a cycle, if there is one: takes away whatever has no predecessor left.
+    /// Returns a version that lies on a cycle, if there is one. Works by repeatedly removing the
+    /// nodes that have no predecessor.
     fn on_a_cycle(&self, out: &[Vec<usize>]) -> Option<usize> {
         let count = self.values.len();
         let mut waits = vec![0_u32; count];
@@ -414,7 +426,7 @@ impl<'a> OneKey<'a> {
         if left == 0 {
             return None;
         }
-        // Walking back among the rest must come round.
+        // Every remaining node has a remaining predecessor, so walking backward must reach a cycle.
         let mut back: Vec<Option<usize>> = vec![None; count];
         for edge in self.edges.iter().filter(|it| waits[it.from] > 0 && waits[it.to] > 0) {
             back[edge.to] = Some(edge.from);
@@ -430,7 +442,7 @@ impl<'a> OneKey<'a> {
         Some(node)
     }
 
-    /// The edges between one version and the next as one demand.
+    /// Merges the edges between each version of a cycle and the next version into one constraint.
     fn demands(&self, steps: &[Edge]) -> Vec<Demand> {
         let mut demands = Vec::new();
         let (mut first, mut earlier) = (None, None);
@@ -451,7 +463,7 @@ impl<'a> OneKey<'a> {
     }
 }
 
-/// Decides a history and tells the evidence.
+/// Checks a history, and returns the verdict with its evidence.
 #[must_use]
 pub fn judge(
     document: &Document<CellAction>,

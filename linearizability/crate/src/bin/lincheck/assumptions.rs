@@ -1,4 +1,5 @@
-//! The options that say what a history cannot: initial values, and what ambiguous answers mean.
+//! Command-line options for facts that a history does not record: initial values, and the meaning
+//! of ambiguous responses.
 
 use clap::{Args, ValueEnum};
 use lincheck::format::datum::Datum;
@@ -10,21 +11,21 @@ use crate::pairs::Pairs;
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Assumptions")]
 pub(crate) struct Assumptions {
-    /// What every register, string or counter holds at first, in JSON or EDN; for multi-register also
-    /// a map from registers to values
+    /// The initial value of every register, string or counter, in JSON or EDN; for multi-register,
+    /// also a map from registers to values
     #[arg(long, value_name = "VALUE", value_parser = value, allow_hyphen_values = true)]
     pub(crate) initial: Option<Datum>,
     /// What a read of nil means [default: both are checked for registers in Jepsen histories, else absent]
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(crate) nil_reads: Option<NilReads>,
-    /// What orders the events where times are equal or step back [default: both are checked]
+    /// How to order events whose times are equal or go backward [default: both are checked]
     #[arg(long, value_enum, value_name = "BY")]
     pub(crate) order: Option<Order>,
-    /// What values of the form [a b] are in a Jepsen history [default: both are checked, unless the
-    /// operations show it]
+    /// The meaning of values of the form [a b] in a Jepsen history [default: both are checked,
+    /// unless the operations show which is meant]
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(crate) pairs: Option<Pairs>,
-    /// What a cas means that fails without an error
+    /// The meaning of a cas that fails without an error
     #[arg(long, value_enum, value_name = "MEANING", default_value_t)]
     pub(crate) failed_cas: FailedCas,
     /// Who may release a mutex [default: both are checked in Jepsen histories, else holder]
@@ -40,7 +41,7 @@ pub(crate) struct Assumptions {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum NilReads {
-    /// Nothing: it is legal in every state, as in Knossos
+    /// The value is unknown, so the read is legal in every state, as in Knossos
     Unknown,
     /// The register was empty
     Absent,
@@ -48,10 +49,10 @@ pub(crate) enum NilReads {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum FailedCas {
-    /// Only that it had no effect, as in Jepsen
+    /// The cas had no effect and says nothing about the register, as in Jepsen
     #[default]
     NoEffect,
-    /// That the register held another value, as in Porcupine's model of etcd
+    /// The register held a different value, as in Porcupine's model of etcd
     Mismatch,
 }
 
@@ -64,13 +65,13 @@ pub(crate) enum Release {
 }
 
 impl Assumptions {
-    /// The initial value, unless it is the usual nil.
+    /// Returns the initial value, unless it is nil, which is the default.
     pub(crate) fn initial(&self) -> Option<&Datum> {
         self.initial.as_ref().filter(|value| **value != Datum::Nil)
     }
 }
 
-/// JSON, or EDN, or a bare word, which is a string.
+/// Parses a value given as JSON or EDN. A bare word is parsed as a string.
 fn value(text: &str) -> Result<Datum, String> {
     if let Some(value) = Datum::of_json(text) {
         return Ok(value);
@@ -82,7 +83,8 @@ fn value(text: &str) -> Result<Datum, String> {
     }
 }
 
-/// `--initial VALUE` as it is typed in a shell, for a value as lincheck prints it.
+/// Formats `--initial VALUE` with shell quoting. `value` is in the form in which lincheck prints
+/// values.
 pub(crate) fn initial_flag(value: &str) -> String {
     let value = value.strip_prefix('#').unwrap_or(value);
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);

@@ -1,4 +1,5 @@
-//! `check` and `explain`: many inputs, one line for each, and the evidence.
+//! The `check` and `explain` commands, which check any number of inputs and print a verdict line
+//! and the evidence for each.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
@@ -26,8 +27,8 @@ pub(crate) struct Common {
     /// The data type that the operations use [default: detected from the operations]
     #[arg(long, value_enum)]
     model: Option<ModelName>,
-    /// Your own data type: a shell command that answers, for a state and an operation on each line, with the
-    /// possible next states as JSON
+    /// A custom data type: a shell command that reads a state and an operation from each line, and
+    /// replies with the possible next states as JSON
     #[arg(long, value_name = "COMMAND", conflicts_with = "model")]
     model_program: Option<String>,
     /// Fields that the model program does not need, such as process,time,index. More replies can then be reused
@@ -40,10 +41,11 @@ pub(crate) struct Common {
     /// The format of the files [default: detected from their content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// Give up on a file after this time: it is undecided
+    /// Give up on a file after this time, and report it as undecided
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
-    /// Give up on a file when the process holds this much: it is undecided (suffixes K, M, G)
+    /// Give up on a file when the process uses this much memory, and report it as undecided
+    /// (suffixes K, M, G)
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_memory: Option<u64>,
     /// How many keys are searched at once [default: the number of processors]
@@ -58,7 +60,7 @@ pub(crate) struct Common {
     /// Report progress on standard error even if that is not a terminal
     #[arg(long)]
     progress: bool,
-    /// Histories, or directories that hold some; - is standard input
+    /// History files, or directories that contain histories; - is standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
     #[command(flatten)]
@@ -84,20 +86,20 @@ pub(crate) struct Explain {
     common: Common,
 }
 
-/// One file, decided or refused.
+/// The result for one file: a verdict, or the reason why the file could not be checked.
 pub(crate) struct Checked {
     pub(crate) file: String,
     pub(crate) result: Result<Decided, String>,
 }
 
-/// One file, decided.
+/// The verdict on one file, and the resources that the check used.
 pub(crate) struct Decided {
     pub(crate) answer: Answer,
     /// Wall time from opening the file to the verdict with its evidence.
     pub(crate) total: Duration,
-    /// Processor time of the same.
+    /// Processor time over the same interval as `total`.
     pub(crate) cpu_seconds: f64,
-    /// The most memory that this process had until then.
+    /// The peak memory use of the whole process up to the end of this check.
     pub(crate) peak_bytes: u64,
 }
 
@@ -131,7 +133,7 @@ fn bytes(text: &str) -> Result<u64, String> {
     number.checked_mul(factor).ok_or("more than 64 bits".to_owned())
 }
 
-/// Runs `check`; the exit code.
+/// Runs `check` and returns the exit code.
 pub(crate) fn run(arguments: &Check) -> u8 {
     let Check { junit, json_file, common } = arguments;
     let inputs = Inputs::of(&common.files);
@@ -146,7 +148,7 @@ pub(crate) fn run(arguments: &Check) -> u8 {
     finish(&checked, reported)
 }
 
-/// Runs `explain`; the exit code.
+/// Runs `explain` and returns the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
     let (checked, reported) =
         check_all(&arguments.common, &Inputs::of(&arguments.common.files), true, false);
@@ -229,10 +231,11 @@ fn check_all(
     (checked, reported.and(say(&last).map_err(stdout_failed)))
 }
 
-/// Checks files, several at once, and hands the results over in the order of the files.
+/// Checks several files in parallel, and passes the results to `take` in the order of `files`.
 ///
-/// Few files have all threads for their keys, one after the other; so have files under a limit of
-/// memory, which holds for the process.
+/// If there are fewer files than threads, the files are checked one after another, and each check
+/// spreads its keys over all threads. The same is done under a memory limit, because that limit
+/// applies to the whole process.
 fn in_order(
     files: &[String],
     question: &Question,
@@ -250,7 +253,7 @@ fn in_order(
     }
     let budget = question.budget.with_threads(NonZeroUsize::MIN);
     let question = Question { budget, ..question.clone() };
-    // Held while a file is announced: they begin in their order.
+    // The lock is held while a file is announced, so that the announcements appear in file order.
     let next = Mutex::new(0);
     let begin = || {
         let mut next = next.lock().unwrap_or_else(PoisonError::into_inner);
@@ -284,7 +287,8 @@ fn in_order(
     });
 }
 
-/// A path that ends with `.html` is the page of one file, any other a directory of pages.
+/// Prepares the destination of the HTML pages. A path that ends in `.html` is a single page and
+/// requires exactly one input file. Any other path is created as a directory.
 fn pages_go_to(path: &Path, files: usize) -> Result<(), String> {
     if !is_page(path) {
         return std::fs::create_dir_all(path)
@@ -310,7 +314,8 @@ fn page_of(path: &Path, file: &str, number: usize) -> PathBuf {
     path.join(format!("{:03}-{}.html", number + 1, name.unwrap_or_default()))
 }
 
-/// A violation that was found stands, whatever else went wrong.
+/// Returns the exit code for these results. An illegal history takes precedence over any other
+/// failure.
 fn exit_code(checked: &[Checked]) -> u8 {
     let found = |one: &Checked| one.result.as_ref().ok().map(Decided::verdict);
     if checked.iter().any(|one| found(one) == Some("illegal")) {
@@ -336,14 +341,15 @@ fn finish(checked: &[Checked], reported: Result<(), String>) -> u8 {
     }
 }
 
-/// What `--timeout` may be exceeded by in any case.
+/// The minimum grace period by which a check may overrun `--timeout`.
 const GRACE_MIN: Duration = Duration::from_millis(2);
 
-/// Checks a file, but waits no longer than the limit of time and a hundredth of it.
+/// Checks a file on a separate thread, and waits at most for the time limit plus 1 % (at least
+/// `GRACE_MIN`).
 ///
-/// What is searched looks at the clock itself and says where it was; what is not, such as splitting
-/// a history by key, replaying an order or giving back memory, may be in the middle of something.
-/// That thread is abandoned: it ends at its next check of the limits, or with the process.
+/// The search watches the clock itself and reports how far it got. Other phases, such as splitting
+/// a history by key, replaying an order or freeing memory, may still be running at the deadline.
+/// The thread is then abandoned: it ends when it next checks the limits, or when the process exits.
 fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<Decided, String> {
     let Some(time) = question.budget.time else {
         return check_file(file, question, known);
@@ -353,7 +359,7 @@ fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<
     let (send, receive) = mpsc::channel();
     let worker = {
         let (path, known) = (file.to_owned(), Arc::clone(known));
-        // A little less, so that it can still say where it was.
+        // Give the worker slightly less time, so that it can still report how far it got.
         let budget = Budget { time: Some(time.saturating_sub(time / 50)), ..question.budget };
         let asked = Question { budget, ..question.clone() };
         std::thread::spawn(move || send.send(check_file(&path, &asked, &known)).is_ok())
@@ -404,7 +410,8 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
             let reason = "memory ran out before the file was read";
             Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
         }
-        // After an error, the whole file may show that it has another format.
+        // If reading in pieces failed, read the whole file: it may turn out to have a different
+        // format.
         Some(Err(_)) | None => {
             let bytes = read(file).map_err(|error| error.to_string())?;
             decide(file, Source::Bytes(&bytes), question, &limits, known)?

@@ -1,4 +1,5 @@
-//! `convert`: the same entries in another format, whatever the model.
+//! The `convert` command, which writes the entries of a history in another format, regardless of
+//! the model.
 
 use clap::{Args, ValueEnum};
 use lincheck::format::record::Entry;
@@ -17,14 +18,14 @@ pub(crate) struct Convert {
     /// The format of the input [default: detected from its content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
-    /// What values of the form [a b] are in a Jepsen history [default: they stay as they are, unless the
-    /// operations show that they hold keys]
+    /// The meaning of values of the form [a b] in a Jepsen history [default: they stay as they are,
+    /// unless the operations show that they hold keys]
     #[arg(long, value_enum, value_name = "MEANING")]
     pairs: Option<Pairs>,
     /// The history; - is standard input
     #[arg(value_name = "FROM")]
     from: String,
-    /// Where it goes; - is standard output
+    /// The output file; - is standard output
     #[arg(value_name = "TO")]
     into: String,
 }
@@ -37,7 +38,7 @@ pub(crate) enum Target {
     Binary,
 }
 
-/// Runs `convert`; the exit code.
+/// Runs `convert` and returns the exit code.
 pub(crate) fn run(arguments: &Convert) -> u8 {
     match convert(arguments) {
         Ok(()) => 0,
@@ -55,7 +56,8 @@ fn convert(arguments: &Convert) -> Result<(), String> {
         let mut sink = Sink::new(*to);
         let source = Source::Bytes(&bytes);
         let reading = Reading::of(*pairs, false, format, source);
-        // A guess must not become a fact of the new file.
+        // If the meaning of the pairs is only a guess, leave them as values, so that the new file
+        // does not record the guess as a fact.
         let pairs = if reading.is_guessed { Pairs::Values } else { reading.first };
         let read = source.read(format, pairs, &mut |_, entry| {
             sink.add(&entry);
@@ -67,7 +69,7 @@ fn convert(arguments: &Convert) -> Result<(), String> {
     write(into, &sink.finish()).map_err(|error| format!("{into}: {error}"))
 }
 
-/// Takes entries and gives a file.
+/// Encodes entries into the contents of a file in the target format.
 pub(crate) enum Sink {
     JsonLines(String),
     Binary(binary::Writer),

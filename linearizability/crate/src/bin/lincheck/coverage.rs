@@ -1,4 +1,4 @@
-//! Whether enough operations of a history succeeded for a pass to mean something.
+//! Checks whether enough operations of a history succeeded for a legal verdict to be meaningful.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,8 +8,8 @@ use lincheck::format::record::{Kind, Record};
 
 use crate::names::ModelName;
 
-/// If at least so many reads, or writes, were attempted and none succeeded, the system was not working.
-/// A few that fail are an ordinary example, and get only a note.
+/// If at least this many reads (or writes) were attempted and none succeeded, the system under test
+/// was not working. Fewer failed attempts are normal in a small example, and only produce a note.
 const ATTEMPTS_MIN: usize = 10;
 
 #[derive(Clone, Copy, Default)]
@@ -18,18 +18,20 @@ struct Tally {
     has_succeeded: bool,
 }
 
-/// What an operation does.
+/// Whether an operation reads or writes, and which keys.
 #[derive(Clone)]
 struct Access {
     reads: bool,
     writes: bool,
-    /// Its result depends on the state even if it is a write, as that of a `cas` does.
+    /// Whether the result depends on the current state even though the operation is a write, as
+    /// with `cas`.
     is_conditional: bool,
     keys_read: Vec<String>,
     keys_written: Vec<String>,
 }
 
-/// Counts reads and writes until one of each has succeeded, and a result could have shown a write.
+/// Counts reads and writes until one of each has succeeded and some result could have revealed a
+/// lost write.
 #[derive(Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a history")]
 pub(crate) struct Coverage {
@@ -43,9 +45,11 @@ pub(crate) struct Coverage {
     has_seen_data: bool,
     /// Some result could have shown a lost write.
     has_evidence: bool,
-    /// Whether an invocation had no key, and whether one had a key. Transactions do not count.
+    /// Index 0 is set if some invocation had no key, and index 1 if some invocation had a key.
+    /// Transactions are not counted.
     keyed: [bool; 2],
-    /// Only a user's program knows what the operations mean, so each may both read and write.
+    /// Whether the model is a user's program. The meaning of the operations is then unknown, so
+    /// each may both read and write.
     is_opaque: bool,
     is_jepsen: bool,
     /// The processes whose open read has no key. In a Jepsen history that matters only if the read succeeds.
@@ -56,11 +60,11 @@ pub(crate) struct Coverage {
 pub(crate) const MISSING_KEYS: &str =
     "some operations have a key and others have none; give every invocation its key";
 
-/// What a history lacks.
+/// A way in which a history fails to exercise the system.
 pub(crate) enum Gap {
-    /// The history shows nothing, for this reason.
+    /// The history proves nothing. The string gives the reason.
     Fatal(String),
-    /// The user should know.
+    /// A gap that only produces a note for the user.
     Minor(String),
 }
 
@@ -113,7 +117,8 @@ impl Coverage {
             || access.keys_read.iter().any(|key| self.keys_written.contains(key));
     }
 
-    /// Whether only some operations have a key. The others would be checked as a key of their own.
+    /// Returns whether some operations have a key and others do not. The operations without a key
+    /// would be checked as if they shared a separate key.
     pub(crate) fn has_missing_keys(&self) -> bool {
         self.keyed == [true; 2]
     }
@@ -145,7 +150,7 @@ impl Coverage {
     }
 }
 
-/// The micro-operations of a value, if it is a transaction.
+/// Returns the micro-operations of a value, if the value is a transaction.
 fn steps(value: &Datum) -> Option<impl Iterator<Item = &[Datum]> + Clone> {
     let steps = value.members().filter(|_| jepsen::is_transaction(value))?;
     Some(steps.iter().filter_map(Datum::members))
@@ -181,6 +186,7 @@ fn has_data(value: &Datum) -> bool {
     }
     let empty =
         [Datum::Nil, Datum::Number(0), Datum::Text(String::new()), Datum::Vector(Vec::new())];
-    // The balances of a bank are there before any transfer.
+    // A map holds a bank's balances, which exist before any transfer, so it is no evidence of a
+    // write.
     !empty.contains(value) && !matches!(value, Datum::Map(_))
 }

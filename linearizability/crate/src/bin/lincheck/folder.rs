@@ -10,13 +10,14 @@ use crate::names::FormatName;
 use crate::output::read_start;
 use crate::store::{SETTINGS, read_settings};
 
-/// The files in which Jepsen writes one history, the best first.
+/// The files to which Jepsen writes copies of the same history, in order of preference.
 const COPIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
 
-/// A file with one of these in its name is a history, and an error if it cannot be read as one.
+/// A file with one of these extensions anywhere in its name is treated as a history. It is an error
+/// if such a file cannot be parsed.
 const EXTENSIONS: [&str; 4] = ["jsonl", "ndjson", "edn", "lch"];
 
-/// How many skipped files of one directory a line on the console names.
+/// The maximum number of skipped files that one line of console output lists for a directory.
 const NAMES_MAX: usize = 12;
 
 /// A file or directory that is not checked.
@@ -25,7 +26,8 @@ pub(crate) struct Skipped {
     pub(crate) reason: &'static str,
 }
 
-/// What the arguments of a command stand for.
+/// The files to check and the files to skip, after the directories among a command's arguments have
+/// been expanded.
 #[derive(Default)]
 pub(crate) struct Inputs {
     pub(crate) files: Vec<String>,
@@ -33,7 +35,8 @@ pub(crate) struct Inputs {
 }
 
 impl Inputs {
-    /// A directory stands for every history in or below it. If it has none it is kept, to be refused.
+    /// Expands each directory to all the histories in or below it. A directory without any history
+    /// stays in the list, so that its check reports an error.
     pub(crate) fn of(arguments: &[String]) -> Self {
         let mut inputs = Self::default();
         for argument in arguments {
@@ -49,7 +52,8 @@ impl Inputs {
     }
 
     fn walk(&mut self, root: &Path) {
-        // Links come last, so that a run is listed under its own name and not as `latest`.
+        // Symbolic links are visited last, so that a run is listed under its own name and not as
+        // `latest`.
         let (mut queue, mut seen) = (VecDeque::from([root.to_owned()]), BTreeSet::new());
         while let Some(directory) = queue.pop_front() {
             if !seen.insert(directory.canonicalize().unwrap_or_else(|_| directory.clone())) {
@@ -59,7 +63,7 @@ impl Inputs {
             let paths =
                 fs::read_dir(&directory).and_then(|all| all.map(|it| Ok(it?.path())).collect());
             let Ok(paths): std::io::Result<Vec<PathBuf>> = paths else {
-                // Its check reports the error.
+                // Treat the unreadable directory as an input, so that its check reports the error.
                 self.files.push(directory.to_string_lossy().into_owned());
                 continue;
             };
@@ -97,7 +101,7 @@ impl Inputs {
         self.skipped.push(Skipped { path, reason });
     }
 
-    /// One line for each directory and reason.
+    /// Lists the skipped files, with one line for each directory and reason.
     pub(crate) fn skipped_text(&self) -> String {
         let mut skipped: Vec<&Skipped> = self.skipped.iter().collect();
         skipped.sort_by_key(|it| (it.path.parent(), it.reason));
@@ -123,14 +127,15 @@ fn file_name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Whether a directory is the `data-N` that the harness keeps beside `node-N.log`. A node's own files, such as an audit
-/// log in JSON lines, can be named like histories.
+/// Returns whether a directory is the `data-N` that the test harness keeps beside `node-N.log`. A
+/// node's own files, such as an audit log in JSON lines, can be named like histories.
 fn is_node_data(directory: &Path) -> bool {
     let has_log = |node: &str| directory.with_file_name(format!("node-{node}.log")).is_file();
     file_name(directory).strip_prefix("data-").is_some_and(has_log)
 }
 
-/// `best` is the best of Jepsen's copies of a history in the same directory.
+/// Returns the reason to skip `file`, or `None` if it should be checked. `best` is the preferred
+/// one of Jepsen's copies of the history in the same directory.
 fn why_skipped(file: &Path, best: Option<&Path>) -> Option<&'static str> {
     let name = file_name(file).to_lowercase();
     let parts: Vec<&str> = name.split('.').collect();
@@ -153,7 +158,8 @@ fn why_skipped(file: &Path, best: Option<&Path>) -> Option<&'static str> {
     (!is_named && !has_events(file)).then_some("not a history")
 }
 
-/// Whether a file starts like a history. One that cannot be opened might be, so its check reports that.
+/// Returns whether a file starts like a history. Also returns true if the file cannot be opened, so
+/// that its check reports the error.
 fn has_events(file: &Path) -> bool {
     if file.metadata().is_ok_and(|it| !it.is_file()) {
         return false;
@@ -166,7 +172,7 @@ fn has_events(file: &Path) -> bool {
             == Ok(true)
 }
 
-/// Why a directory that stands for no history cannot be checked.
+/// Returns the error message for a directory in which no history was found.
 pub(crate) fn why_empty(directory: &Path) -> String {
     if let Err(error) = fs::read_dir(directory) {
         return error.to_string();

@@ -1,4 +1,4 @@
-//! `generate`: a random history of cells.
+//! The `generate` command, which writes a random history of operations on cells.
 
 use std::time::Duration;
 
@@ -28,19 +28,19 @@ pub(crate) struct Generate {
     /// The share of operations whose outcome is unknown, from 0 to 1
     #[arg(long, default_value_t = 0.0, value_parser = share)]
     unknown: f64,
-    /// How many values there are; all distinct if not given
+    /// The number of different values [default: every written value is distinct]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     values: Option<u32>,
     /// The random seed: the same seed gives the same history
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Make the history illegal by changing one read to this
+    /// Make the history illegal by changing one read to return this kind of value
     #[arg(long, value_enum)]
     violation: Option<ViolationName>,
     /// The format to write
     #[arg(long, value_enum, default_value = "json-lines")]
     to: Target,
-    /// Where it goes; - is standard output
+    /// The output file; - is standard output
     #[arg(value_name = "FILE")]
     file: String,
 }
@@ -65,7 +65,7 @@ fn share(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Runs `generate`; the exit code.
+/// Runs `generate` and returns the exit code.
 pub(crate) fn run(arguments: &Generate) -> u8 {
     match written(arguments) {
         Ok(()) => 0,
@@ -116,10 +116,11 @@ fn written(arguments: &Generate) -> Result<(), String> {
     write(file, &sink.finish()).map_err(|error| format!("{file}: {error}"))
 }
 
-/// How long the search may take.
+/// The time limit of the search that confirms a planted violation.
 const SEARCH_MAX: Duration = Duration::from_secs(10);
 
-/// A second opinion on the finished history, and a third, and where the violation is.
+/// Confirms the planted violation in two independent ways, with `is_certain` and with the search,
+/// and prints where the violation is.
 fn confirm(operations: &[Operation<CellAction>], read: usize) -> Result<(), String> {
     let planted = &operations[read];
     let of_key: Vec<usize> = (0..operations.len())

@@ -1,4 +1,5 @@
-//! Finds out from its operations which model a history is of, and which level its tool would check.
+//! Infers from a history's operations which model it uses, and which level the tool that recorded
+//! it would check.
 
 use std::collections::BTreeSet;
 
@@ -12,24 +13,26 @@ use crate::order;
 use crate::pairs::Pairs;
 use crate::source::Source;
 
-/// At least so many events are looked at; more while they fit several models.
+/// The minimum number of events to sample. Sampling continues for as long as the events fit several
+/// models.
 const EVENTS_MIN: usize = 1_000;
 
-/// Something that tells models apart.
+/// A feature of a history that helps to distinguish between models.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Trait {
     Jepsen,
-    /// Values are lists of micro-operations; these say which ones occur.
+    /// Values are lists of micro-operations. The next five variants record which kinds of
+    /// micro-operation occur.
     Steps,
     Appends,
     ShortWrites,
     LongNames,
     Versions,
     Unversioned,
-    /// What long-fork never does: a transaction has an independent key, writes several keys, or writes
-    /// one that was written before.
+    /// A transaction does something that the long-fork workload never does: it has an independent
+    /// key, writes several keys, or writes a key that was written before.
     Groups,
-    /// What reads return.
+    /// A read returned a list. The next two variants record a map and a scalar.
     ReadsList,
     ReadsMap,
     ReadsScalar,
@@ -39,20 +42,21 @@ enum Trait {
     /// One key has several successful reads, or an add that completed after a read was invoked.
     ReadThroughout,
     FinalReads,
-    /// One key is added the same value twice, which fits a counter but not a set.
+    /// The same value is added to one key twice, which fits a counter but not a set.
     RepeatedAdds,
     /// The first event says that the times order the events.
     OrderedByTime,
 }
 
-/// What the start of a history shows.
+/// The features found at the start of a history.
 #[derive(Default)]
 pub(crate) struct Sample {
     names: Vec<String>,
     traits: BTreeSet<Trait>,
     /// The registers that were written.
     written: BTreeSet<String>,
-    /// The independent keys with a read, and those with a successful one.
+    /// The independent keys on which a read was invoked. `answered` holds the keys on which a read
+    /// succeeded.
     read: BTreeSet<Option<String>>,
     answered: BTreeSet<Option<String>>,
     /// The keys and values of the adds, until one repeats.
@@ -62,7 +66,8 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// Reads as much of a history as it takes to tell what was not `given`.
+    /// Reads as much of a history as is needed to infer the model and the level, unless they are
+    /// `given`.
     pub(crate) fn of(
         format: FormatName,
         source: Source<'_>,
@@ -78,7 +83,7 @@ impl Sample {
                 (Some(_), _) => true,
                 (None, _) => sample.events >= EVENTS_MIN && !sample.is_open(),
             };
-            // The error only stops the reader.
+            // This error only serves to stop the reader, and is ignored below.
             if is_enough { Err(Problem::Empty) } else { Ok(()) }
         });
         match read {
@@ -87,10 +92,10 @@ impl Sample {
         }
     }
 
-    /// Whether the start of a file has at least one event.
+    /// Returns whether the start of a file contains at least one event.
     pub(crate) fn has_event(format: FormatName, start: &[u8]) -> bool {
         let mut found = false;
-        // The error only stops the reader.
+        // This error only serves to stop the reader, and is ignored.
         let _ = format.read(start, &mut |_, entry| {
             found = matches!(entry, Entry::Event(_));
             if found { Err(Problem::Empty) } else { Ok(()) }
@@ -164,7 +169,8 @@ impl Sample {
         }
     }
 
-    /// False if the members of the value are no micro-operations after all.
+    /// Records the traits of a transaction's micro-operations. Returns false if the members of
+    /// `value` turn out not to be micro-operations.
     fn add_steps(&mut self, record: &Record, value: &Datum) -> bool {
         let steps = value.members().unwrap_or_default();
         for step in steps.iter().filter_map(Datum::members) {
@@ -192,8 +198,8 @@ impl Sample {
         true
     }
 
-    /// Whether a set has reads that a check of only the last one would ignore. Maelstrom marks the
-    /// final read of each node, and checks them as set-full.
+    /// Returns whether a set history has reads that would be ignored if only the last read were
+    /// checked. Maelstrom marks the final read of each node, and checks these reads as set-full.
     fn is_set_full(&self) -> bool {
         self.is(Trait::ReadsList) && (self.is(Trait::ReadThroughout) || self.is(Trait::FinalReads))
     }
@@ -215,7 +221,7 @@ impl Sample {
             || self.among(&["write", "read"]) && !has_result
     }
 
-    /// The model whose operations these are.
+    /// Returns the model that the sampled operations belong to.
     pub(crate) fn model(&self) -> Result<ModelName, String> {
         if self.events == 0 {
             return Err(Problem::Empty.to_string());
@@ -283,7 +289,8 @@ impl Sample {
         }
     }
 
-    /// The level that is meant if none is given: in a Jepsen history, what Jepsen checks.
+    /// Returns the default level for `model`. For a Jepsen history, this is the level that Jepsen
+    /// checks.
     pub(crate) fn level(&self, model: ModelName) -> LevelName {
         let is_jepsen = self.is_jepsen() && self.among(&["add", "read", "broadcast"]);
         if is_jepsen && model == ModelName::Counter && !self.is(Trait::FinalReads) {

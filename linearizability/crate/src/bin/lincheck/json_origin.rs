@@ -1,6 +1,6 @@
-//! Tells lincheck's JSON from a Jepsen history in JSON. The two share their syntax, but differ in what
-//! orders the events, in their assumptions and in their default levels. Only the fields of the events
-//! decide, never the layout of the file.
+//! Distinguishes lincheck's JSON format from a Jepsen history in JSON. The two have the same
+//! syntax, but differ in how events are ordered, in their assumptions and in their default levels.
+//! The decision depends only on the fields of the events, never on the layout of the file.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ type Object = Map<String, Value>;
 const NATIVE_FIELDS: [&str; 9] =
     ["key", "if", "failed", "old", "seen", "sum", "context", "phase", "ordered_by"];
 
-/// How many events decide the format before the file is read.
+/// The maximum number of events that are inspected to detect the format, before the file is parsed.
 pub(crate) const EVENTS_MAX: usize = 1_000;
 
 /// Drops the zero bytes of UTF-16, which leaves the ASCII names of the fields.
@@ -25,7 +25,7 @@ fn narrow(bytes: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// The objects, up to the first malformed one.
+/// Iterates over the JSON objects in `bytes`, and stops at the first malformed one.
 fn objects(mut bytes: &[u8]) -> impl Iterator<Item = Object> {
     std::iter::from_fn(move || {
         bytes = &bytes[bytes.iter().position(|byte| *byte == b'{')?..];
@@ -44,7 +44,7 @@ fn is_of_nemesis(event: &Object) -> bool {
     word(event, "process").trim_start_matches(':') == "nemesis"
 }
 
-/// Whether an event has something that lincheck's format does not.
+/// Returns whether an event has a feature that occurs in Jepsen's format but not in lincheck's.
 fn has_jepsens_mark(event: &Object) -> bool {
     let is_read = word(event, "type") == "invoke" && word(event, "f") == "read";
     let pair = event.get("value").and_then(Value::as_array).map(Vec::as_slice);
@@ -55,7 +55,9 @@ fn has_jepsens_mark(event: &Object) -> bool {
         || has_independent_key
 }
 
-/// Whether the first event has no time, or the events have a mark of Jepsen's and no field of lincheck's.
+/// Returns whether the bytes look like a Jepsen history: either the first event has no time, or
+/// some event has a feature of Jepsen's format and no event has a field that is specific to
+/// lincheck.
 pub(crate) fn is_jepsens(bytes: &[u8]) -> bool {
     let events: Vec<Object> = objects(&narrow(bytes)).take(EVENTS_MAX).collect();
     let Some(first) = events.first().filter(|it| !it.contains_key("conventions")) else {

@@ -1,4 +1,5 @@
-//! The command line of the history checker: arguments here, one module for each command.
+//! The command line of the history checker. This file defines the top-level arguments, and each
+//! command has its own module.
 
 mod assumptions;
 mod check;
@@ -90,7 +91,8 @@ enum Command {
     /// Check histories and print one line for each, with a counterexample for the illegal ones
     #[command(after_help = CHECK_EXAMPLES)]
     Check(check::Check),
-    /// Check histories and print all evidence: the order, or the longest partial one
+    /// Check histories and print all evidence: a legal order of the operations, or the longest
+    /// partial order found
     #[command(after_help = EXPLAIN_EXAMPLES)]
     Explain(check::Explain),
     /// Check a history while it is being recorded, in memory that does not grow with it

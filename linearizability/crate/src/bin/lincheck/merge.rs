@@ -1,4 +1,4 @@
-//! `merge`: one history from the logs of several clients.
+//! The `merge` command, which combines the logs of several clients into one history.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
@@ -73,7 +73,7 @@ fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
     write(output, &sink.finish()).map_err(|error| format!("{output}: {error}"))
 }
 
-/// The entries of a log, in the order of time.
+/// Reads the entries of a log and sorts them by time.
 fn read_log(log: &str) -> Result<VecDeque<Entry>, String> {
     let bytes = read(log).map_err(|error| error.to_string())?;
     let (mut entries, mut clocks) = (Vec::new(), HashMap::new());

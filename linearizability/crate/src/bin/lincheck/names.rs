@@ -1,4 +1,4 @@
-//! What models, levels and formats are called on the command line.
+//! The command-line names of the models, levels and formats.
 
 use clap::ValueEnum;
 use lincheck::format::dialect::Each;
@@ -9,7 +9,7 @@ use lincheck::levels::session::Guarantee;
 
 use crate::json_origin;
 
-/// The name under which a value is typed.
+/// Returns the name by which a value is given on the command line.
 pub(crate) fn name(value: impl ValueEnum + Copy) -> String {
     value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
 }
@@ -62,7 +62,7 @@ pub(crate) enum ModelName {
 }
 
 impl ModelName {
-    /// How the operations of a register are called; nothing for other models.
+    /// Returns the names that a register model uses for its operations, or `None` for other models.
     pub(crate) fn vocabulary(self) -> Option<Vocabulary> {
         let all = [
             (Self::Register, Vocabulary::Register),
@@ -72,7 +72,7 @@ impl ModelName {
         all.into_iter().find(|(model, _)| *model == self).map(|(_, vocabulary)| vocabulary)
     }
 
-    /// The level that is meant if none is given, in lincheck's own formats.
+    /// Returns the model's default level for histories in lincheck's own formats.
     pub(crate) const fn level(self) -> LevelName {
         match self {
             Self::ListAppend | Self::RwRegister | Self::Versioned => LevelName::StrictSerializable,
@@ -128,9 +128,9 @@ impl ModelName {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LevelName {
-    /// One copy of the data, in real time
+    /// Behaves like one copy of the data, and respects real-time order
     Linearizable,
-    /// One copy of the data, in the order of each process
+    /// Behaves like one copy of the data, and respects the order of each process
     Sequential,
     /// No read misses a write on which it depends, through any session and key
     Causal,
@@ -143,9 +143,9 @@ pub(crate) enum LevelName {
     ReadYourWrites,
     /// A process reads what it read before, or something newer
     MonotonicReads,
-    /// Writes of a process take effect in its order
+    /// The writes of a process take effect in the order in which it issued them
     MonotonicWrites,
-    /// A write takes effect after what its process had read
+    /// A write takes effect after the writes that its process had read
     WritesFollowReads,
     /// In the end all reads agree and nothing is lost or invented
     Convergence,
@@ -170,7 +170,7 @@ pub(crate) enum LevelName {
     ReadAtomic,
     /// Read atomic, and concurrent transactions write different keys; may be undecided
     UpdateAtomic,
-    /// Read atomic, and a transaction sees all that those it sees had seen; may be undecided
+    /// Read atomic, and visibility between transactions is transitive; may be undecided
     CausalCerone,
     /// Transactions see prefixes of one order; may be undecided
     Prefix,
@@ -213,12 +213,12 @@ pub(crate) enum LevelName {
     StrictSerializable,
 }
 
-/// How a level without a check of its own is decided.
+/// The stronger and weaker levels that are used to decide a level that has no check of its own.
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds {
     /// A history that satisfies this level is legal.
     pub(crate) stronger: LevelName,
-    /// One that violates any of these is illegal.
+    /// A history that violates any of these levels is illegal.
     pub(crate) weaker: &'static [LevelName],
     pub(crate) cycles: Cycles,
 }
@@ -227,9 +227,9 @@ pub(crate) struct Bounds {
 #[derive(Clone, Copy)]
 pub(crate) enum Cycles {
     None,
-    /// Those whose other edges are all reads.
+    /// Cycles whose other edges are all read dependencies.
     Causal,
-    /// All of them.
+    /// All cycles with exactly one anti-dependency.
     Single,
 }
 
@@ -254,7 +254,7 @@ impl LevelName {
         Some(Bounds { stronger, weaker, cycles })
     }
 
-    /// Whether this isolation level is known to forbid all that `other` does.
+    /// Returns whether this isolation level is known to forbid everything that `other` forbids.
     pub(crate) fn implies(self, other: Self) -> bool {
         let other = other.bounds().map_or(other, |bounds| bounds.stronger);
         self.isolation().zip(other.isolation()).is_some_and(|(one, other)| one.is_at_least(other))
@@ -268,13 +268,14 @@ impl LevelName {
         Causality::named(&name(self))
     }
 
-    /// The session guarantees that it consists of, if any.
+    /// Returns the session guarantees that make up this level, if any.
     pub(crate) fn guarantees(self) -> Vec<Guarantee> {
         let is_part = |it: &Guarantee| self == Self::Session || it.name() == name(self);
         Guarantee::ALL.into_iter().filter(is_part).collect()
     }
 
-    /// That a history meets it, or does not: `not linearizable`, `satisfies snapshot-isolation`.
+    /// Words a verdict at this level, for example `not linearizable` or
+    /// `satisfies snapshot-isolation`.
     pub(crate) fn verdict(self, holds: bool) -> String {
         let name = if self == Self::Invariant { "the invariant".to_owned() } else { name(self) };
         match (name.ends_with("able"), holds) {
@@ -313,7 +314,8 @@ impl FormatName {
         }
     }
 
-    /// Calls `each` for every entry. Independent keys stay in the values.
+    /// Calls `each` for every entry. Values of the form `[key value]` are not split into a key and
+    /// a value.
     pub(crate) fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
         match self {
             Self::JsonLines => json_lines::read_any_layout(bytes, each),
@@ -325,7 +327,7 @@ impl FormatName {
         }
     }
 
-    /// Tries `attempt` with the format that was given, or with the one that the content shows.
+    /// Calls `attempt` with the given format, or else with the format detected from the content.
     ///
     /// JSON lines are read as a Jepsen history if they clearly are one, or if they look like one and
     /// cannot be read as lincheck's own format.

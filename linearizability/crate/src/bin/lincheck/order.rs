@@ -1,4 +1,4 @@
-//! What orders the events of a history: their times, or the lines of the file.
+//! Decides how the events of a history are ordered: by their times, or by the lines of the file.
 
 use std::collections::HashMap;
 
@@ -9,37 +9,41 @@ use lincheck::format::record::{Entry, Kind, Record};
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Order {
-    /// The times, which are on one clock. Where they are equal, only each client's own order counts
+    /// By the times, which must come from one clock. Among equal times, only each client's own
+    /// order counts
     Time,
-    /// The lines of the file, whatever the times say
+    /// By the lines of the file, regardless of the times
     Lines,
 }
 
-/// The field with which the first event of a file settles its order.
+/// The field and value with which the first event declares that the file is ordered by time.
 pub(crate) const MARK: (&str, &str) = ("ordered_by", "time");
 
-/// Whether a history that starts with this event says that its times decide.
+/// Returns whether the first event of a history declares that the events are ordered by time.
 pub(crate) fn is_marked(first: &Record) -> bool {
     first.field(MARK.0).and_then(Datum::word) == Some(MARK.1)
 }
 
-/// Gives an event a time after `previous`, so that the order of the lines becomes that of the times.
+/// Moves an event's time after `previous` if necessary, so that the times follow the order of the
+/// lines.
 pub(crate) fn place_after(previous: &mut Option<u64>, record: &mut Record) {
     record.time = record.time.max(previous.map_or(0, |time| time.saturating_add(1)));
     *previous = Some(record.time);
 }
 
-/// Notices where the times and the lines of a file give different orders.
+/// Detects whether the times and the lines of a file give different orders.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Clock {
     now: u64,
     recorded: u64,
     returned: Option<u64>,
-    /// An operation is invoked at the very time at which one above it returned.
+    /// Whether an operation is invoked at exactly the time at which an operation on an earlier line
+    /// returned.
     pub(crate) has_tie: bool,
-    /// A recorded time is before that of the event above.
+    /// Whether a time recorded in the file is earlier than that of the preceding event.
     pub(crate) steps_back: bool,
-    /// The same holds for the times as the reader returns them, so the events must be sorted.
+    /// Whether the times also go backward after the reader has adjusted them. If so, the events
+    /// must be sorted.
     pub(crate) is_unsorted: bool,
 }
 
@@ -56,11 +60,12 @@ impl Clock {
     }
 }
 
-/// Sorts entries, each with its line, by their recorded times. Each process keeps its own order.
-/// If a process's own times step back they are moved forward, or else left for the reader to refuse.
+/// Sorts entries, each paired with its line number, by their recorded times, and preserves the
+/// order within each process. If the times of one process go backward, they are moved forward when
+/// `may_step_back` is set. Otherwise the entries stay unsorted, so that the reader rejects them.
 ///
-/// Returns whether the file is the logs of its processes one after the other, each on a clock that
-/// never steps back. The lines of such a file say nothing about the order between processes.
+/// Returns whether the file is a concatenation of per-process logs, each with a clock that never
+/// goes backward. The line order of such a file says nothing about the order between processes.
 pub(crate) fn sort_by_time(entries: &mut [(usize, Entry)], may_step_back: bool) -> bool {
     let mut clocks: HashMap<u64, u64> = HashMap::new();
     let (mut previous, mut is_joined, mut marks) = (None, true, Vec::new());

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 
-/// The bytes of a file; `-` is standard input.
+/// Reads a whole file, or standard input if `file` is `-`.
 pub(crate) fn read(file: &str) -> io::Result<Vec<u8>> {
     if file == "-" {
         let mut bytes = Vec::new();
@@ -14,10 +14,10 @@ pub(crate) fn read(file: &str) -> io::Result<Vec<u8>> {
     }
 }
 
-/// How much of a file is read to see what it is.
+/// The number of bytes that are read from the start of a file to detect what it contains.
 const START_BYTES: u64 = 1 << 18;
 
-/// The first lines of a file.
+/// Reads the first lines of a file, up to `START_BYTES`.
 pub(crate) fn read_start(file: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(file)?.take(START_BYTES).read_to_end(&mut bytes)?;
@@ -29,7 +29,7 @@ pub(crate) fn read_start(file: &str) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The bytes of a file, if that is known before it is read.
+/// Returns the size of a regular file in bytes, or `None` for standard input, a pipe or the like.
 pub(crate) fn size(file: &str) -> Option<u64> {
     let metadata = fs::metadata(file).ok().filter(|it| file != "-" && it.is_file())?;
     Some(metadata.len())
@@ -58,7 +58,7 @@ pub(crate) fn complain(error: &str) {
     let _ = writeln!(io::stderr(), "error: {error}");
 }
 
-/// Says on standard error how far things are.
+/// Writes a progress message to standard error.
 pub(crate) fn progress(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }

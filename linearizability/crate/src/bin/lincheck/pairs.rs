@@ -33,12 +33,12 @@ impl Pairs {
     }
 }
 
-/// What the pairs of one history are taken for.
+/// How the pairs in one history are interpreted.
 #[derive(Clone, Copy)]
 pub(crate) struct Reading {
-    /// The reading that is checked first.
+    /// The interpretation that is checked first.
     pub(crate) first: Pairs,
-    /// Whether the other reading is possible too.
+    /// Whether the other interpretation is also possible.
     pub(crate) is_guessed: bool,
 }
 
@@ -47,8 +47,9 @@ impl Reading {
         Self { first, is_guessed: false }
     }
 
-    /// Reads a history until an event settles the question, unless the option has. `is_opaque` says that only a
-    /// user's program knows the operations, so that their names show nothing.
+    /// Reads a history until an event shows what its pairs mean, unless the meaning is `given` by
+    /// `--pairs`. `is_opaque` is set if the model is a user's program, in which case the names of
+    /// the operations are no evidence.
     pub(crate) fn of(
         given: Option<Pairs>,
         is_opaque: bool,
@@ -70,7 +71,8 @@ impl Reading {
         shown.map_or_else(|| evidence.guess(), Self::certain)
     }
 
-    /// Adds to an error that the other reading might avoid it.
+    /// If the interpretation was guessed, appends a hint to `error` that the other one might avoid
+    /// the error.
     pub(crate) fn explain(self, error: String) -> String {
         match self.first {
             _ if !self.is_guessed => error,
@@ -97,7 +99,7 @@ fn has_known_steps(value: &Datum) -> bool {
     jepsen::is_transaction(value) && value.members().is_some_and(|it| it.iter().all(is_known))
 }
 
-/// What the events so far have shown.
+/// The evidence about the meaning of pairs that the events so far have provided.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about a history")]
 struct Evidence {
@@ -111,7 +113,7 @@ struct Evidence {
 }
 
 impl Evidence {
-    /// Takes the next event, and returns what the pairs are if it shows that.
+    /// Examines the next event, and returns the meaning of the pairs if this event determines it.
     fn observe(&mut self, record: &Record) -> Option<Pairs> {
         let is_first = !std::mem::replace(&mut self.has_begun, true);
         if is_first && !(jepsen::is_marked(record) && record.kind == Kind::Invoke) {
@@ -144,7 +146,8 @@ impl Evidence {
         ((names_key || is_nested) && !self.is_opaque).then_some(Pairs::Keys)
     }
 
-    /// The likelier reading of a history in which no event shows the right one.
+    /// Returns the more likely interpretation for a history in which no event determines the right
+    /// one.
     const fn guess(&self) -> Reading {
         let are_keys = self.has_pair && (self.has_hint || !self.has_bare_read);
         Reading {

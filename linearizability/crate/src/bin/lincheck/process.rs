@@ -1,15 +1,15 @@
-//! What this process has cost so far.
+//! Measures the processor time and the memory that this process has used.
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Whose time on a processor counts.
+/// The threads whose processor time is measured.
 #[derive(Clone, Copy)]
 pub(crate) enum Whose {
     AllThreads,
     ThisThread,
 }
 
-/// Time on processors so far.
+/// Returns the processor time used so far, in seconds.
 pub(crate) fn cpu_seconds(whose: Whose) -> f64 {
     let now = clock_gettime(match whose {
         Whose::AllThreads => ClockId::ProcessCPUTime,
@@ -20,12 +20,12 @@ pub(crate) fn cpu_seconds(whose: Whose) -> f64 {
     seconds
 }
 
-/// The most memory it ever held; 0 where the kernel does not say.
+/// Returns the peak resident memory of this process, or 0 if the kernel does not report it.
 pub(crate) fn peak_bytes() -> u64 {
     status("VmHWM:")
 }
 
-/// The memory it holds; 0 where the kernel does not say.
+/// Returns the current resident memory of this process, or 0 if the kernel does not report it.
 pub(crate) fn resident_bytes() -> u64 {
     status("VmRSS:")
 }

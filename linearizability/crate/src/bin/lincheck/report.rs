@@ -1,4 +1,4 @@
-//! The verdicts as JSON and as `JUnit` XML.
+//! Formats the verdicts as JSON and as `JUnit` XML.
 
 use lincheck::page::escape_xml;
 use std::fmt::Write as _;
@@ -94,8 +94,9 @@ fn placed(Placed { line, process, key, operation, state }: &Placed) -> Value {
     json!({ "line": line, "process": process, "key": key, "operation": operation, "state": state })
 }
 
-/// One test case for each file: an illegal one is a failure, one that was refused or is undecided
-/// an error. Notes are the output of their test case, and skipped files that of the suite.
+/// Builds a report with one test case for each file. An illegal history is a failure. A file that
+/// was rejected or is undecided is an error. Notes become the output of their test case, and the
+/// list of skipped files becomes the output of the suite.
 pub(crate) fn as_junit(checked: &[Checked], inputs: &Inputs) -> String {
     let verdict = |one: &Checked| one.result.as_ref().ok().map(Decided::verdict);
     let failures = checked.iter().filter(|one| verdict(one) == Some("illegal")).count();

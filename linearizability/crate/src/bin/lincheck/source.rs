@@ -1,6 +1,7 @@
 //! Where the entries of a history come from: bytes in memory, or a long file of JSON lines that is read in pieces.
 //!
-//! Holding such a file would double the memory of a check, and filling that memory takes a fifth of its time.
+//! Loading such a file whole would double the memory use of a check, and filling that memory would
+//! take a fifth of the check's time.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _};
@@ -14,10 +15,10 @@ use crate::names::FormatName;
 use crate::output::{read_start, size};
 use crate::pairs::Pairs;
 
-/// A shorter file is read as a whole.
+/// The minimum size of a file that is read in pieces. A shorter file is read whole.
 const LONG_BYTES: u64 = 1 << 20;
 
-/// The length of a piece, which fits in the processor's cache.
+/// The size of one piece, chosen to fit in the processor's cache.
 const PIECE_BYTES: u64 = 1 << 17;
 
 /// The content of a history.
@@ -28,7 +29,7 @@ pub(crate) enum Source<'a> {
 }
 
 impl Source<'_> {
-    /// Tries `attempt` with the format that was given, or with those that the content may have.
+    /// Calls `attempt` with the given format, or else with each format that the content may have.
     pub(crate) fn attempt<T>(
         self,
         given: Option<FormatName>,
@@ -40,7 +41,8 @@ impl Source<'_> {
         }
     }
 
-    /// Calls `each` for every entry. `format` is one that [`Self::attempt`] has passed.
+    /// Calls `each` for every entry. `format` must be a format that [`Self::attempt`] passed to its
+    /// closure.
     pub(crate) fn read(
         self,
         format: FormatName,
@@ -61,12 +63,14 @@ impl Source<'_> {
 /// A long file in lincheck's own format, with one event on each line.
 pub(crate) struct LongFile {
     file: File,
-    /// The length when it was opened. Every pass reads the same events, even if the file grows.
+    /// The length of the file when it was opened. Every pass stops there, so all passes read the
+    /// same events even if the file grows.
     length: u64,
 }
 
 impl LongFile {
-    /// Opens a file if it is long, and its start shows that it is of this kind.
+    /// Opens a file if it is long and its first lines are in lincheck's own format, with one event
+    /// on each line. Returns `None` otherwise.
     pub(crate) fn open(path: &str, given: Option<FormatName>) -> Option<Self> {
         let length = size(path).filter(|length| *length >= LONG_BYTES)?;
         let start = read_start(path).ok()?;

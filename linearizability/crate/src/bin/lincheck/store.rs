@@ -1,5 +1,5 @@
-//! The settings that lie beside a history: the test map in the `jepsen.log` of a Jepsen or Maelstrom
-//! run, and `lincheck.json`.
+//! Reads the settings that are stored next to a history: the test map in the `jepsen.log` of a
+//! Jepsen or Maelstrom run, and `lincheck.json`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::output::read_start;
 /// The file that names the model and the level of each history in its directory.
 pub(crate) const SETTINGS: &str = "lincheck.json";
 
-/// The entries of a [`SETTINGS`] file, by the name of their history.
+/// Reads a [`SETTINGS`] file, and returns its entries keyed by the name of their history.
 pub(crate) fn read_settings(
     path: &Path,
 ) -> Result<BTreeMap<String, BTreeMap<String, String>>, String> {
@@ -22,7 +22,8 @@ pub(crate) fn read_settings(
     serde_json::from_slice(&text).map_err(|error| error.to_string())
 }
 
-/// The model and the level that the [`SETTINGS`] beside a history give it.
+/// Returns the model and the level that the [`SETTINGS`] file in the same directory specifies for a
+/// history.
 pub(crate) fn settings(file: &str) -> Result<(Option<ModelName>, Option<LevelName>), String> {
     let path = Path::new(file).with_file_name(SETTINGS);
     if file == "-" || !path.exists() {
@@ -40,12 +41,13 @@ pub(crate) fn settings(file: &str) -> Result<(Option<ModelName>, Option<LevelNam
     }
 }
 
-/// What the test map in a run's `jepsen.log` asks of the history.
+/// The requirements that the test map in a run's `jepsen.log` places on the history.
 #[derive(Default)]
 pub(crate) struct TestMap {
-    /// Its consistency models that lincheck has, without those that another one implies.
+    /// The requested consistency models that lincheck supports, except those implied by another
+    /// requested model.
     pub(crate) levels: Vec<LevelName>,
-    /// Its consistency models that lincheck does not have.
+    /// The requested consistency models that lincheck does not support.
     pub(crate) unknown: Vec<String>,
     pub(crate) accounts: Option<Vec<Datum>>,
     pub(crate) total: Option<i64>,
@@ -53,7 +55,8 @@ pub(crate) struct TestMap {
 }
 
 impl TestMap {
-    /// That of the run to which a history belongs; empty if it belongs to none.
+    /// Reads the test map of the run that a history belongs to. The result is empty if the history
+    /// belongs to no run.
     pub(crate) fn of(file: &str) -> Self {
         let path = Path::new(file);
         let is_of_run =
@@ -83,7 +86,8 @@ impl TestMap {
     }
 }
 
-/// The levels among `models` that no other one implies, and the models that are no level.
+/// Returns the levels among `models` that no other of them implies, and the names of the models
+/// that lincheck has no level for.
 fn strongest(models: &[Datum]) -> (Vec<LevelName>, Vec<String>) {
     let (mut levels, mut unknown): (Vec<LevelName>, _) = (Vec::new(), Vec::new());
     for model in models {

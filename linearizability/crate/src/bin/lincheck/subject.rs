@@ -1,4 +1,5 @@
-//! One input with its model and level: from bytes to a judgement, and a page if one is wanted.
+//! Checks one input against its model and level. Turns the bytes into a judgment and, on request,
+//! an HTML page.
 
 mod bounded;
 mod objects;
@@ -36,25 +37,25 @@ use crate::source::Source;
 use crate::store::{self, TestMap};
 use readings::Doubt;
 
-/// How long a check under another assumption may take.
+/// The time limit of an additional check under a different assumption.
 const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
 
 /// How an input is to be judged.
 #[derive(Clone)]
 pub(crate) struct Question {
-    /// Nothing: found out from the operations.
+    /// The model, or `None` to infer it from the operations.
     pub(crate) model: Option<ModelName>,
-    /// The shell command of the model `program`.
+    /// The shell command that implements the model `program`.
     pub(crate) program: Option<String>,
-    /// The fields of the events that the model program does not get.
+    /// The event fields that are not passed to the model program.
     pub(crate) omitted_fields: Vec<String>,
-    /// Nothing: the model's own.
+    /// The level, or `None` for the model's default level.
     pub(crate) level: Option<LevelName>,
-    /// Nothing: found out from the content.
+    /// The format, or `None` to detect it from the content.
     pub(crate) format: Option<FormatName>,
     pub(crate) assumptions: Assumptions,
     pub(crate) budget: Budget,
-    /// Whether a page is wanted.
+    /// Whether an HTML page was requested.
     pub(crate) page: bool,
     /// Whether all evidence is wanted: the order, and the anomalies that the level allows.
     pub(crate) evidence: bool,
@@ -63,32 +64,36 @@ pub(crate) struct Question {
 }
 
 impl Question {
-    /// The same question, when only the verdict is wanted.
+    /// Returns a copy of the question that asks only for the verdict, without a page, evidence or
+    /// reports.
     fn bare(&self) -> Self {
         Self { page: false, evidence: false, reports: false, ..self.clone() }
     }
 
-    /// What the pairs in an input mean.
+    /// Determines how to interpret the pairs in an input.
     fn pairs_of(&self, format: FormatName, source: Source<'_>) -> Reading {
         let is_opaque = self.model == Some(ModelName::Program);
         Reading::of(self.assumptions.pairs, is_opaque, format, source)
     }
 }
 
-/// A judgement, and what goes with it.
+/// A judgment on one input, with its notes, evidence and page.
 pub(crate) struct Answer {
-    /// `None` if time ran out before enough input arrived to detect them.
+    /// The model and the level that were checked. `None` if time ran out before enough input
+    /// arrived to detect them.
     pub(crate) asked: Option<(ModelName, LevelName)>,
     pub(crate) judgement: Judgement,
-    /// The finding for the reports in JSON and XML, where they keep the words of an earlier release.
+    /// The finding for the JSON and XML reports, if it differs from that of `judgement`. These
+    /// reports keep the wording of an earlier release for compatibility.
     reported: Option<Finding>,
-    /// What a legal verdict could hide.
+    /// A warning about violations that a legal verdict could hide.
     pub(crate) warning: Option<String>,
-    /// The assumptions that the verdict depends on, and what would help an undecided one.
+    /// Notes on the assumptions that the verdict depends on, and advice for an undecided verdict.
     pub(crate) notes: Vec<String>,
-    /// An assumption of the model's that a legal verdict may depend on.
+    /// An assumption made by the model that a legal verdict may depend on.
     doubt: Option<Doubt>,
-    /// Whether it is undecided only because the search with each client's own order gave up.
+    /// Whether the verdict is undecided only because the search that enforces each client's own
+    /// order gave up.
     is_tie_open: bool,
     pub(crate) anomalies: Vec<Anomaly>,
     pub(crate) ruled_out: Vec<Isolation>,
@@ -105,7 +110,7 @@ pub(crate) struct Placed {
     pub(crate) process: u64,
     pub(crate) key: Option<String>,
     pub(crate) operation: String,
-    /// The state of its key afterwards.
+    /// The state of the operation's key after the operation.
     pub(crate) state: Option<String>,
 }
 
@@ -127,7 +132,8 @@ impl Answer {
         }
     }
 
-    /// Undecided after that time; so many operations, so many unknown ones were read.
+    /// Creates an undecided answer for a check that gave up after `elapsed`. The pair holds the
+    /// number of operations that were read, and how many of them have an unknown outcome.
     pub(crate) fn given_up(
         asked: Option<(ModelName, LevelName)>,
         (operations, unknown): (usize, usize),
@@ -148,7 +154,7 @@ impl Answer {
         self.violations.clear();
     }
 
-    /// The finding as the reports in JSON and XML have it.
+    /// Returns the finding to use in the JSON and XML reports.
     pub(crate) fn reported(&self) -> &Finding {
         self.reported.as_ref().unwrap_or(&self.judgement.finding)
     }
@@ -161,7 +167,7 @@ impl Answer {
         matches!(self.judgement.finding, Finding::Illegal { .. })
     }
 
-    /// The page, if one was wanted and there is something to draw.
+    /// Takes and renders the page, if one was requested and there is something to draw.
     pub(crate) fn take_html(&mut self) -> Option<String> {
         let page = self.page.take()?;
         let mut details = Details::of(&self.judgement);
@@ -172,32 +178,32 @@ impl Answer {
     }
 }
 
-/// What a running check has found out so far, for other threads.
+/// The facts that a running check has established so far, shared with other threads.
 #[derive(Default)]
 pub(crate) struct Known {
-    /// What it is asked.
+    /// The model and the level that are being checked.
     pub(crate) question: OnceLock<(ModelName, LevelName)>,
-    /// How many operations there are, and how many of them are unknown.
+    /// The number of operations, and how many of them have an unknown outcome.
     pub(crate) operations: OnceLock<(usize, usize)>,
     pub(crate) progress: Progress,
 }
 
-/// What reading an input has shown about its events.
+/// Facts about an input's events that are collected while it is read.
 #[derive(Default)]
 struct Survey {
     clock: Cell<Clock>,
     coverage: RefCell<Coverage>,
-    /// The times step back, so the events are sorted before they are used.
+    /// Whether the times go backward, so that the events must be sorted before use.
     must_sort: Cell<bool>,
-    /// The input is the logs of its processes, one after the other.
+    /// Whether the input is a concatenation of per-process logs.
     is_joined: Cell<bool>,
 }
 
 /// Why there is no verdict.
 enum Refusal {
-    /// It is no history, or none that can be judged so.
+    /// The input is not a history, or cannot be checked with this model and level.
     Unfit(String),
-    /// Something ran out while it was read.
+    /// A resource ran out while the given line was being read.
     GivenUp(Shortage, usize),
 }
 
@@ -217,7 +223,7 @@ impl From<FormatError> for Refusal {
     }
 }
 
-/// Everything a model needs to answer.
+/// One check of one input: the question, the resolved model, level and format, and the limits.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
     question: &'a Question,
@@ -238,7 +244,7 @@ struct Asked<'a> {
 /// Judges one input.
 ///
 /// # Errors
-/// Why it is no history, or none that can be judged so.
+/// Returns the reason if the input is not a history, or cannot be checked as `question` asks.
 pub(crate) fn decide(
     file: &str,
     source: Source<'_>,
@@ -286,7 +292,7 @@ pub(crate) fn decide(
     })
 }
 
-/// The worst answer among those at the levels that a test map asks for.
+/// Checks each level that a test map asks for, and returns the worst answer.
 fn by_test_map(
     test_map: &TestMap,
     at: impl Fn(LevelName) -> Result<Answer, String>,
@@ -316,17 +322,18 @@ fn by_test_map(
     Ok(answer)
 }
 
-/// Limits for a second check: at most `time`, and short enough to report the first verdict in time.
+/// Returns the limits for an additional check: at most `time`, and at most half of the remaining
+/// time, so that the first verdict can still be reported before the deadline.
 fn spare(question: &Question, limits: &ResourceLimits, time: Option<Duration>) -> ResourceLimits {
     let time = time.into_iter().chain(limits.left().map(|left| left / 2)).min();
     let memory = question.budget.memory.map(|most| MemoryLimit { most, held: resident_bytes });
     ResourceLimits::new(time, memory)
 }
 
-/// The model and the level of a file that starts so.
+/// Determines the model and the level of a file from its first bytes.
 ///
 /// # Errors
-/// When the start does not tell the model.
+/// Fails if the model cannot be inferred from `start`.
 pub(crate) fn model_of(
     start: &[u8],
     question: &Question,
@@ -406,7 +413,8 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// Another model that the operations fit, if the history is legal as that.
+    /// Returns another model that the operations also fit, if the history is legal under that
+    /// model.
     fn legal_otherwise(&self) -> Option<ModelName> {
         let others =
             [(ModelName::Item, ModelName::Kv), (ModelName::CasRegister, ModelName::Counter)];
@@ -461,7 +469,7 @@ impl Asked<'_> {
         Answer::new(Some((self.model, self.level)), judgement)
     }
 
-    /// The answer without its verdict, for this reason.
+    /// Changes the verdict of `answer` to undecided, with the given reason.
     fn undecided(&self, mut answer: Answer, reason: String) -> Answer {
         answer.asked = Some((self.model, self.level));
         answer.leave_undecided(reason);
@@ -469,7 +477,7 @@ impl Asked<'_> {
         answer
     }
 
-    /// Makes the page of an answer show a verdict that has changed.
+    /// Updates the page of an answer after its verdict has changed.
     fn retitle(&self, answer: &mut Answer) {
         if let Some(page) = answer.page.take() {
             let Page { bars, faults, .. } = page;
@@ -477,7 +485,7 @@ impl Asked<'_> {
         }
     }
 
-    /// A page that has no operations yet.
+    /// Creates a page that shows the verdict but has no operations yet.
     fn empty_page(&self, judgement: &Judgement, faults: &[Fault]) -> Page {
         let verdict = match judgement.finding {
             Finding::Legal(_) => self.level.verdict(true),
@@ -490,7 +498,8 @@ impl Asked<'_> {
         Page::new(self.file.to_owned(), verdict, judgement, faults)
     }
 
-    /// The answer, with a page without orders if one is wanted. `say` gives key and description.
+    /// Creates the answer and, if requested, a page that shows the operations but no orders. `say`
+    /// returns an operation's key and description.
     fn with_page<A>(
         &self,
         judgement: Judgement,
@@ -502,7 +511,7 @@ impl Asked<'_> {
         Answer { page: self.question.page.then(page), ..self.done(judgement) }
     }
 
-    /// What orders the events, if an option or the file says so.
+    /// Returns how the events are ordered, if an option or the file specifies it.
     fn order(&self) -> Option<Order> {
         self.question.assumptions.order.or(self.is_ordered_by_time.then_some(Order::Time))
     }
@@ -538,7 +547,8 @@ impl Asked<'_> {
         } else {
             self.source.read(self.format, self.pairs.first, &mut take)
         };
-        // Some callers stop early on purpose, and must not replace what a full pass found.
+        // Some callers stop reading early on purpose. Their partial results must not replace those
+        // of a full pass.
         if read.is_ok() || clock.is_unsorted {
             self.survey.clock.set(clock);
             self.survey.coverage.replace(coverage);
@@ -546,7 +556,7 @@ impl Asked<'_> {
         read
     }
 
-    /// The same, with `adapt` applied to every event of a Jepsen history.
+    /// Works like `entries`, but first applies `adapt` to every event of a Jepsen history.
     fn adapted(&self, each: Each<'_>, adapt: impl Fn(&mut Record)) -> Result<(), FormatError> {
         self.entries(&mut |line, mut entry| {
             if let (Entry::Event(record), true) = (&mut entry, self.is_jepsen) {
@@ -556,7 +566,8 @@ impl Asked<'_> {
         })
     }
 
-    /// Says that the input has been read.
+    /// Publishes the operation counts once the input has been read, and returns `document`
+    /// unchanged.
     fn have_read<A>(&self, document: Document<A>) -> Document<A> {
         let operations = &document.operations;
         let unknown = operations.iter().filter(|operation| !operation.is_known()).count();

@@ -1,4 +1,4 @@
-//! A verdict as a person reads it in a terminal.
+//! Formats verdicts as text for a terminal.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use crate::check::Decided;
 use crate::names::{LevelName, name};
 use crate::subject::{Answer, Placed};
 
-/// One line for a file, and the evidence.
+/// Formats the verdict line for one file, followed by the evidence.
 pub(crate) fn of(file: &str, decided: &Decided) -> String {
     let answer @ Answer { asked, judgement, .. } = &decided.answer;
     let model = asked.map_or("unknown model".to_owned(), |(model, _)| name(model));
@@ -45,7 +45,7 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
     text
 }
 
-/// The warning and the notes, one on each line.
+/// Formats the warning and the notes, one per line.
 pub(crate) fn remarks(answer: &Answer) -> String {
     let warning = answer.warning.iter().map(|it| format!("  warning: {it}\n"));
     warning.chain(answer.notes.iter().map(|it| format!("  note: {it}\n"))).collect()
@@ -53,11 +53,12 @@ pub(crate) fn remarks(answer: &Answer) -> String {
 
 fn anomalies(answer: &Answer, text: &mut String) {
     let level = answer.asked.and_then(|(_, level)| level.isolation());
-    // The first one of an illegal history is its counterexample.
+    // Skip the first anomaly of an illegal history, which has already been printed as the
+    // counterexample.
     for anomaly in answer.anomalies.iter().skip(usize::from(answer.is_illegal())) {
         let is_allowed = level.is_some_and(|level| !anomaly.rules_out.contains(&level));
         let lead = if is_allowed { "allowed at this level," } else { "also" };
-        // One cycle may have been inferred at two levels.
+        // The same cycle may have been found at two levels. Print it only once.
         if !text.contains(&format!(" {}\n", anomaly.summary)) {
             let _ = writeln!(text, "  {lead} {}", anomaly.summary);
         }
@@ -68,7 +69,7 @@ fn anomalies(answer: &Answer, text: &mut String) {
     }
 }
 
-/// What would help a history to a verdict, if it has none.
+/// Returns suggestions for getting a verdict on an undecided history.
 pub(crate) fn advice(answer: &Answer) -> Vec<String> {
     let Finding::Undecided { reason } = &answer.judgement.finding else { return Vec::new() };
     let level = answer.asked.map(|(_, level)| level);
@@ -101,7 +102,7 @@ pub(crate) fn advice(answer: &Answer) -> Vec<String> {
     advice.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
 }
 
-/// Every line four columns to the right.
+/// Indents every line by four columns.
 fn indent(text: &str) -> String {
     text.lines().flat_map(|line| ["    ", line, "\n"]).collect()
 }

@@ -1,4 +1,4 @@
-//! Shows on standard error that a long check is still running, and how far it is.
+//! Shows the progress of a long check on standard error.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use crate::process::resident_bytes;
 use crate::subject::Known;
 
-/// Shorter checks show nothing.
+/// The delay before the first progress message, so that short checks print nothing.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Between two updates on a terminal, which replace each other, and between two lines elsewhere.
+/// The interval between updates on a terminal, where each update overwrites the previous one.
+/// Elsewhere, a new line is printed every `REPEAT`.
 const REFRESH: Duration = Duration::from_millis(250);
 const REPEAT: Duration = Duration::from_secs(10);
 
-/// Runs `check`, and shows what `known` says meanwhile.
+/// Runs `check`, and meanwhile displays the progress that it publishes in `known`.
 pub(crate) fn during<T>(file: &str, known: &Known, check: impl FnOnce() -> T) -> T {
     let (running, ended) = mpsc::channel::<()>();
     std::thread::scope(|scope| {
@@ -35,7 +36,7 @@ pub(crate) fn during<T>(file: &str, known: &Known, check: impl FnOnce() -> T) ->
     })
 }
 
-/// Short enough for one line of a terminal.
+/// Formats a status message that is short enough for one terminal line.
 fn status(file: &str, known: &Known, start: Instant) -> String {
     let phase = match (known.operations.get(), known.progress.position()) {
         (None, _) => "reading".to_owned(),

@@ -1,4 +1,4 @@
-//! `watch`: judges a history while it is being recorded, line by line.
+//! The `watch` command, which checks a history line by line while it is being recorded.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -27,22 +27,23 @@ pub(crate) struct Watch {
     /// The data type that the operations use
     #[arg(long, value_enum)]
     model: ModelName,
-    /// Operations of unknown outcome take effect within so long of their invocation, or never
+    /// Assume that an operation of unknown outcome takes effect within this time of its invocation,
+    /// or never
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     unknown_expires: Option<Duration>,
-    /// What orders the events where times are equal [default: both are checked]
+    /// How to order events whose times are equal [default: both are checked]
     #[arg(long, value_enum, value_name = "BY")]
     order: Option<Order>,
-    /// JSON lines, times in nanoseconds, up to the present end; - is standard input: `tail -f FILE | ..`
-    /// follows a file
+    /// A history in JSON lines, with times in nanoseconds, which is read up to its current end; -
+    /// is standard input: use `tail -f FILE | ..` to follow a file
     #[arg(value_name = "FILE", default_value = "-")]
     file: String,
 }
 
-/// How many states an answer lists.
+/// The maximum number of states that a report lists.
 const STATES_LISTED_MAX: usize = 6;
 
-/// Runs `watch`; the exit code.
+/// Runs `watch` and returns the exit code.
 pub(crate) fn run(arguments: &Watch) -> u8 {
     let verdict = open(&arguments.file)
         .map_err(|error| error.to_string())
@@ -73,7 +74,7 @@ fn open(file: &str) -> io::Result<Box<dyn BufRead>> {
     })
 }
 
-/// A verdict in words, and the exit code that says it.
+/// The text of a verdict, and the corresponding exit code.
 struct Report {
     words: String,
     code: u8,
@@ -133,13 +134,14 @@ struct Watching<'a> {
     clock: Clock,
     /// The time of the last event in the order of the lines.
     previous: Option<u64>,
-    /// The processes whose last operation returned at the present time.
+    /// The processes whose last operation returned at the time of the latest event.
     returned: HashMap<u64, u64>,
     /// Whether a process has invoked an operation at the very time at which its last one returned.
     has_own_tie: bool,
 }
 
-/// One check for each way to order the events. The lines are the stricter order.
+/// Two streaming checks, one for each way of ordering the events. Line order is the stricter of the
+/// two.
 struct Streams<M: Model + Clone> {
     by_time: Stream<M>,
     by_lines: Stream<M>,
@@ -187,7 +189,8 @@ impl Watching<'_> {
         }
         let (by_time, strict) = (streams.by_time.finish(), streams.by_lines.finish());
         let verdict = if by_lines { &strict } else { &by_time };
-        // A stream cannot keep only each client's own order, so then the lines must confirm a pass.
+        // A streaming check cannot enforce just each client's own order. So if a client has tied
+        // operations, a legal verdict must be confirmed in line order.
         let is_settled = self.arguments.order.is_some() && !self.has_own_tie;
         let gap = self.coverage.gap();
         let doubt = match &gap {
@@ -256,7 +259,7 @@ impl Watching<'_> {
         let Watch { model, unknown_expires, .. } = self.arguments;
         let model = name(*model);
         let events = self.events;
-        // A verdict under an assumption names it.
+        // If the verdict depends on `--unknown-expires`, the message states that assumption.
         let expiry = unknown_expires.map_or(String::new(), |expiry| {
             format!(", if nothing of unknown outcome takes effect after {} s", expiry.as_secs_f64())
         });

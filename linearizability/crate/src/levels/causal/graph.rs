@@ -1,4 +1,5 @@
-//! The dependencies among the operations of a history: their order, a cycle, and paths as evidence.
+//! The dependency graph of a history's operations. It yields a topological order or a cycle, and
+//! paths that serve as evidence.
 
 use std::collections::VecDeque;
 
@@ -6,7 +7,7 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
     Session,
-    /// The later one returned the value of the earlier one.
+    /// The later operation returned the value that the earlier one wrote.
     Read,
     /// The read at this position depends on both writes, and returned the later one.
     Overwritten(usize),
@@ -23,7 +24,7 @@ pub(super) struct Step {
 #[derive(Clone)]
 pub(super) struct Graph {
     incoming: Vec<Vec<Step>>,
-    /// How many edges leave each operation.
+    /// The number of edges that leave each operation.
     outgoing: Vec<usize>,
 }
 
@@ -32,7 +33,7 @@ impl Graph {
         Self { incoming: vec![Vec::new(); operations], outgoing: vec![0; operations] }
     }
 
-    /// Adds an edge, if there is an operation for it to come from.
+    /// Adds an edge, unless `from` is `None`.
     pub(super) fn extend(&mut self, from: Option<usize>, to: usize, reason: Reason) {
         if let Some(from) = from {
             self.incoming[to].push(Step { from, to, reason });
@@ -48,7 +49,7 @@ impl Graph {
         self.outgoing[from]
     }
 
-    /// All operations, each after those that it depends on; or else a cycle.
+    /// Returns all operations in topological order, or a cycle if there is one.
     pub(super) fn sorted(&self) -> Result<Vec<usize>, Vec<Step>> {
         let count = self.incoming.len();
         let (mut order, mut is_done, mut is_open) =
@@ -72,7 +73,8 @@ impl Graph {
         Ok(order)
     }
 
-    /// A shortest path between two operations that are connected. Consecutive steps within a session become one.
+    /// Returns a shortest path between two connected operations. Consecutive steps within a session
+    /// are merged into one.
     pub(super) fn path(&self, from: usize, to: usize) -> Vec<Step> {
         let (mut onward, mut open) = (vec![None; self.incoming.len()], VecDeque::from([to]));
         while let Some(at) = open.pop_front().filter(|&it| it != from) {

@@ -1,15 +1,23 @@
-//! Values with siblings: what a put replaces, and whether a final read accounts for all of it.
+//! Checks convergence for values with siblings: a final read must see exactly the values that were
+//! put and not replaced.
 //!
-//! A put replaces the values of its context, so it comes after the puts that wrote them. Where every
-//! value was put once, order decides nothing else, and what a final read must see follows from which
-//! puts took effect: the values that none of them replaced. All acknowledged ones did. Of the unknown
-//! ones `accounted_for` takes as many as it can: one that replaces a value that was seen cannot
-//! have; one whose own value was not seen can only if something that took effect replaced it. More
-//! of them never make worse what is left to explain, so if these do not, none do.
+//! A put replaces the values in its context, so it comes after the puts that wrote them. If every
+//! value was put only once, the order has no other effect. A final read must then see the values of
+//! the puts that took effect, except those that such a put replaced.
+//!
+//! All acknowledged puts took effect. Of the puts with an unknown outcome, `accounted_for` assumes
+//! that as many as possible took effect, with two exceptions:
+//!
+//! - A put that would replace a value that the read saw cannot have taken effect.
+//! - A put whose own value the read did not see can have taken effect only if another effective put
+//!   replaced it.
+//!
+//! Including more of the remaining puts never makes the read harder to explain. So if this largest
+//! set does not explain the read, no set does.
 //!
 //! # Limits
-//! Which of several equal values a client had read is not known. Then each value is looked at alone,
-//! and a combination that no order allows may pass.
+//! If the same value was put several times, it is not known which of those puts a client had read.
+//! Each value is then checked separately, so a combination that no order allows may pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,23 +30,23 @@ use crate::token::Token;
 pub struct SiblingAction {
     /// The key.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: SiblingCall,
 }
 
-/// What was asked of a value with siblings, and what came back.
+/// A request on a value with siblings, and its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SiblingCall {
     /// Read all siblings.
     Get {
-        /// What was read. Means nothing if the outcome is unknown.
+        /// The siblings that were read. Meaningless if the outcome is unknown.
         seen: BTreeSet<Token>,
     },
-    /// Add a sibling, in the place of those that the client had read.
+    /// Add a sibling that replaces the siblings which the client had read.
     Put {
         /// The value.
         value: Token,
-        /// What it replaces.
+        /// The values that the new sibling replaces.
         context: BTreeSet<Token>,
     },
 }
@@ -59,7 +67,7 @@ impl Converge for SiblingAction {
     }
 }
 
-/// The puts of one key. Numbers are positions in `all`.
+/// The puts on one key. The maps refer to puts by their positions in `all`.
 #[derive(Default)]
 pub(super) struct Puts {
     all: Vec<Put>,
@@ -86,7 +94,8 @@ impl Puts {
         self.all.push(Put { at, value, context });
     }
 
-    /// What `read` cannot have seen, or must have.
+    /// Returns a violation if `read` missed a value that it must have seen, or saw a value that it
+    /// cannot have seen.
     pub(super) fn accounted_for<A>(
         &self,
         history: &[Operation<A>],
@@ -112,7 +121,8 @@ impl Puts {
                 return None;
             }
             let replaced = writers.iter().find_map(|writer| Some((*writer, replaced_by(*writer)?)));
-            // Or it would have replaced another value that was seen.
+            // Otherwise the put of this value cannot have taken effect, because it would have
+            // replaced another value that the read saw.
             let (writer, by) = replaced.or_else(|| {
                 writers.iter().find_map(|by| Some((self.surely_replaced(*by, read)?, *by)))
             })?;
@@ -120,8 +130,8 @@ impl Puts {
         })
     }
 
-    /// Which puts took effect before the read: all that are acknowledged, and of the others as many
-    /// as its answer allows.
+    /// Returns, for each put, whether it is assumed to have taken effect before the read. This
+    /// holds for all acknowledged puts, and for as many of the others as the read's result allows.
     fn most_that_happened<A>(&self, history: &[Operation<A>], read: &Read) -> Vec<bool> {
         let is_known = |put: usize| history[self.all[put].at].is_known();
         let may = |put: usize| {
@@ -130,7 +140,8 @@ impl Puts {
         };
         let mut happened: Vec<bool> =
             (0..self.all.len()).map(|put| is_known(put) || may(put)).collect();
-        // What replaces comes later, mostly, so that once from the end to the start is enough.
+        // Iterate to a fixed point. A put usually comes after the puts that it replaces, so one
+        // backward pass is usually enough.
         let mut changed = true;
         while changed {
             changed = false;
@@ -145,7 +156,8 @@ impl Puts {
         happened
     }
 
-    /// A put whose value was seen and that `by` replaces if it happens.
+    /// Returns a put whose value the read saw, and which the put `by` would certainly replace if it
+    /// took effect.
     fn surely_replaced(&self, by: usize, read: &Read) -> Option<usize> {
         let seen = self.all[by].context.intersection(&read.seen);
         seen.into_iter().find_map(|value| match self.writers.get(value).map(Vec::as_slice) {
@@ -154,7 +166,7 @@ impl Puts {
         })
     }
 
-    /// Those that named the value of `put` as read.
+    /// Returns the other puts whose context contains the value of `put`.
     fn replacers_of(&self, put: usize) -> impl Iterator<Item = usize> {
         let replacers = self.replacers.get(&self.all[put].value).map_or(&[][..], Vec::as_slice);
         replacers.iter().copied().filter(move |other| *other != put)
@@ -166,7 +178,8 @@ impl Puts {
         self.replacers_of(put).any(|other| happened[other] && !before(other))
     }
 
-    /// Whether `by`, which names the value of `put`, comes after it.
+    /// Returns whether `by`, whose context contains the value of `put`, certainly comes after
+    /// `put`.
     fn must_replace<A>(&self, history: &[Operation<A>], by: usize, put: usize) -> bool {
         self.writers[&self.all[put].value].len() == 1
             || history[self.all[put].at].precedes(&history[self.all[by].at])

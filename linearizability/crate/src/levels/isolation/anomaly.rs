@@ -1,16 +1,16 @@
-//! The classes of anomalies, by Elle's names, and the levels that each rules out.
+//! The classes of anomalies, named as in Elle, and the levels that each class rules out.
 
 use super::graph::{Edge, Kind};
 use super::level::{Base, Isolation, Order};
 
-/// The kinds of anomalies, the worst first.
+/// The kinds of anomalies, from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Class {
     /// A read of a value that was never written.
     Garbage,
-    /// A list that has one element twice.
+    /// A list that contains the same element twice.
     DuplicateElements,
-    /// Two writes with one version number.
+    /// Two writes with the same version number.
     DuplicateWrite,
     /// A cycle of write-write dependencies.
     G0,
@@ -20,17 +20,17 @@ pub(super) enum Class {
     G1a,
     /// A committed append after an aborted one.
     DirtyUpdate,
-    /// A read of a write that its transaction replaced.
+    /// A read of an intermediate write, which the writing transaction later overwrote.
     G1b,
-    /// A read of what the same transaction writes later.
+    /// A read of a value that the same transaction writes only later.
     FutureRead,
     /// A cycle of write-write and write-read dependencies.
     G1c,
     /// A read that contradicts its transaction's earlier writes.
     Internal,
-    /// Two reads of one key in one transaction that differ.
+    /// Two reads of the same key in one transaction that return different values.
     NonRepeatable,
-    /// A read that misses a write of a transaction whose other write was read.
+    /// A transaction saw one write of another transaction, but missed another of its writes.
     FracturedRead,
     /// Two transactions read one version of a key, and both wrote the key.
     LostUpdate,
@@ -45,7 +45,7 @@ pub(super) enum Class {
 }
 
 impl Class {
-    /// Its name, and the weakest level that forbids it.
+    /// Returns the name of the class, and the weakest level that forbids it.
     const fn definition(self) -> (&'static str, Base) {
         match self {
             Self::Garbage => ("garbage-read", Base::ReadUncommitted),
@@ -70,20 +70,21 @@ impl Class {
     }
 }
 
-/// So many examples of each class are listed.
+/// The maximum number of examples that are listed for each class.
 pub(super) const EXAMPLES_MAX: usize = 10;
 
 /// One anomaly.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     pub(super) class: Class,
-    /// The transactions involved; the one that shows it is last.
+    /// The transactions involved. The transaction that reveals the anomaly is last.
     pub(super) transactions: Vec<u32>,
     /// The edges of a cycle, between transactions only.
     pub(super) cycle: Vec<Edge>,
-    /// What is wrong, unless the cycle says it all.
+    /// A description of the anomaly. Empty if the cycle is explanation enough.
     pub(super) sentence: String,
-    /// The level that was assumed to infer the order of versions that the cycle depends on.
+    /// If the cycle depends on an inferred order of versions, the level that was assumed to infer
+    /// that order.
     pub(super) inferred_at: Option<Isolation>,
 }
 
@@ -92,7 +93,7 @@ impl Found {
         self.cycle.iter().any(|edge| edge.kind == kind)
     }
 
-    /// The order that it takes to see it.
+    /// Returns the additional order (session or real time) whose edges the cycle uses, if any.
     pub(super) fn order(&self) -> Order {
         match (self.has(Kind::RealTime), self.has(Kind::Session)) {
             (true, _) => Order::RealTime,

@@ -1,12 +1,14 @@
-//! Finds and classifies cycles: in each strongly connected component a short one of each class.
+//! Finds and classifies dependency cycles. In each strongly connected component, it looks for one
+//! short cycle of each class.
 //!
-//! For each class, a breadth-first search goes from an edge that the class needs back to its start,
-//! over the edges that the class allows (Elle, section 6). A search *state* is twice a node, plus one
-//! if the last edge was an anti-dependency and the next one must not be.
+//! For each class, a breadth-first search starts at an edge of the kind that the class requires,
+//! and looks for a path back to that edge's source over the edges that the class allows (Elle,
+//! section 6). A search *state* is encoded as `2 * node`, plus one if the last edge was an
+//! anti-dependency and the next one must not be.
 //!
-//! If a level forbids some cycle of the graph, one that it forbids is always found: the first search
-//! inside a component of the level's own pattern cannot fail. Further classes are looked for within a
-//! budget.
+//! If the graph has a cycle that a level forbids, such a cycle is always found. The components are
+//! computed with the edge pattern that the level forbids, so the first search inside one cannot
+//! fail. Cycles of further classes are searched for only within a budget.
 
 use std::collections::VecDeque;
 
@@ -18,14 +20,16 @@ use super::level::{Isolation, Order};
 use super::versions::{Precedence, Versions};
 use super::{History, Lists, NONE, number};
 
-/// Edges that the searches for one class may visit: in all, and in one component for a shorter cycle.
+/// Limits on the edges that the searches for one class may visit: in total, and within one
+/// component while looking for a shorter cycle.
 const VISITS_MAX: u64 = 1 << 24;
 const VISITS_FOR_SHORTER: u64 = 1 << 14;
 
 const CLASSES: [Class; 5] =
     [Class::G0, Class::G1c, Class::GSingle, Class::GNonadjacent, Class::G2Item];
 
-/// The cycles with each of `orders` in turn; those with a later one only if they add something.
+/// Finds the cycles under each of `orders` in turn. A cycle under a later order is kept only if no
+/// earlier cycle covers it.
 pub(super) fn find(
     history: &History,
     versions: &Versions,
@@ -57,7 +61,8 @@ pub(super) fn find(
     found
 }
 
-/// Whether `one` says all that `other` does: it has no further transactions, and rules out as much.
+/// Returns whether `one` makes `other` redundant: `one` involves only transactions of `other`, and
+/// rules out every level that `other` does.
 fn covers(one: &Found, other: &Found) -> bool {
     let rules_out = |level| one.rules_out(level) || !other.rules_out(level);
     one.transactions.iter().all(|it| other.transactions.contains(it))
@@ -69,7 +74,8 @@ struct Search<'a> {
     transactions: u32,
     /// The positions of the edges that leave each node.
     out: Lists<u32>,
-    /// For each state that the current search has reached: from which state, over which edge.
+    /// For each state that the current search has reached, the previous state and the edge that led
+    /// to it.
     reached: FxHashMap<u32, (u32, u32)>,
     visits: u64,
 }
@@ -81,7 +87,8 @@ impl<'a> Search<'a> {
         Self { graph, transactions, out, reached: FxHashMap::default(), visits: 0 }
     }
 
-    /// The state after following an edge, if a path of that class may.
+    /// Returns the state after following `edge`, or `None` if a cycle of `class` may not use that
+    /// edge here.
     fn follow(&self, class: Class, state: u32, edge: &Edge) -> Option<u32> {
         let is_anti = edge.kind == Kind::ReadWrite;
         let starts_anti = is_anti && edge.from < self.transactions;
@@ -99,7 +106,8 @@ impl<'a> Search<'a> {
     fn components(&self, class: Class) -> Vec<u32> {
         let states = 2 * self.graph.nodes as usize;
         let (mut component, mut index) = (vec![NONE; states], vec![0_u32; states]);
-        // The current path: state, next edge, lowest index reached.
+        // The current path. Each entry holds a state, its next edge, and the lowest index reached
+        // from it.
         let mut path: Vec<(u32, usize, u32)> = Vec::new();
         let (mut open, mut count) = (Vec::new(), 0);
         for root in (0..self.graph.nodes).filter(|it| !self.out.of(*it).is_empty()) {
@@ -136,8 +144,8 @@ impl<'a> Search<'a> {
         component
     }
 
-    /// Short cycles of a class, one for each region that is not `known` to have one. A search may
-    /// also come upon a cycle of a worse class.
+    /// Finds one short cycle of `class` in each region (strongly connected component) that is not
+    /// already `known` to have one. A search may also find a cycle of a more severe class.
     fn shortest(
         &mut self,
         class: Class,
@@ -152,7 +160,8 @@ impl<'a> Search<'a> {
         let within = if class == Class::GSingle { Class::GNonadjacent } else { class };
         let components = self.components(within);
         let component = |state: u32| components[state as usize];
-        // For each region: the best cycle, and the visits since one of the class was found.
+        // For each region, the best cycle so far and the number of edges visited since the first
+        // cycle was found.
         let mut best: Vec<(u32, Found, u64)> = Vec::new();
         self.visits = 0;
         for edge in &self.graph.edges {
@@ -189,7 +198,8 @@ impl<'a> Search<'a> {
         best.into_iter().map(|(_, cycle, _)| cycle).collect()
     }
 
-    /// A shortest cycle that starts with `first` and goes on as `class` allows.
+    /// Finds a shortest cycle that starts with the edge `first` and continues over edges that
+    /// `class` allows.
     fn close(
         &mut self,
         first: &Edge,
@@ -208,7 +218,8 @@ impl<'a> Search<'a> {
                 let Some(next) = self.follow(class, state, edge) else { continue };
                 if is_inside(next) && !self.reached.contains_key(&next) {
                     self.reached.insert(next, (state, *at));
-                    // Only transactions make a cycle longer.
+                    // Auxiliary nodes do not add to the length of a cycle, so they go to the front
+                    // of the queue.
                     if edge.to < self.transactions {
                         queue.push_back(next);
                     } else {
@@ -237,8 +248,9 @@ impl<'a> Search<'a> {
     }
 }
 
-/// A closed path may enter a transaction twice, once by an anti-dependency. The loop that enters it
-/// the other way has no adjacent anti-dependencies either.
+/// Reduces a closed path to a simple cycle. The path may enter a transaction twice, once by an
+/// anti-dependency. The loop that enters it by the other edge is kept, because that loop has no
+/// adjacent anti-dependencies either.
 fn simple(mut cycle: Vec<Edge>) -> Vec<Edge> {
     loop {
         let mut entered = FxHashMap::default();

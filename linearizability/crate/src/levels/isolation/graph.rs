@@ -1,8 +1,9 @@
 //! The dependencies between transactions.
 //!
-//! Nodes below the number of transactions are transactions. The others only keep the number of edges
-//! linear: a chain of returns stands for real time, and one node joins the readers of a version with
-//! its several successors. A path through such nodes is one dependency.
+//! Nodes with an index below the number of transactions are transactions. The other nodes are
+//! auxiliary, and keep the number of edges linear. A chain of nodes, one for each return,
+//! represents real time. A joint node connects the readers of a version to its successors if there
+//! are several of both. A path through auxiliary nodes counts as one dependency.
 
 use super::history::History;
 use super::level::Order;
@@ -12,15 +13,16 @@ use super::{Lists, NONE, number};
 /// Why one transaction precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// The second wrote a later version than the first.
+    /// The second transaction wrote a later version than the first one wrote.
     WriteWrite,
-    /// The second read what the first wrote.
+    /// The second transaction read a version that the first one wrote.
     WriteRead,
-    /// The second wrote a later version than the first read: an anti-dependency.
+    /// The second transaction wrote a later version than the first one read. This is an
+    /// anti-dependency.
     ReadWrite,
-    /// One process committed the first and then invoked the second.
+    /// The same process committed the first transaction and then invoked the second.
     Session,
-    /// The first returned before the second was invoked.
+    /// The first transaction returned before the second was invoked.
     RealTime,
 }
 
@@ -28,7 +30,8 @@ pub(super) enum Kind {
 pub(super) struct Edge {
     pub(super) from: u32,
     pub(super) to: u32,
-    /// The version that the first wrote or read, and the one that the second wrote; or [`NONE`].
+    /// The version that `from` wrote or read, and the version that `to` wrote. Either is [`NONE`]
+    /// if it does not apply.
     pub(super) versions: (u32, u32),
     pub(super) kind: Kind,
     pub(super) basis: Basis,
@@ -40,7 +43,8 @@ pub(super) struct Graph {
 }
 
 impl Graph {
-    /// The known dependencies, those that follow from `inferred`, and those of `order`.
+    /// Builds the graph from the known dependencies, those that follow from `inferred`, and the
+    /// session or real-time edges that `order` requires.
     pub(super) fn new(
         history: &History,
         versions: &Versions,
@@ -106,7 +110,8 @@ impl Graph {
         for reader in readers {
             self.add((writer, *reader), Kind::WriteRead, (version, NONE), Basis::Observed);
         }
-        // An update already has its write-read dependency, which says more.
+        // An update read the previous version, so it already has a write-read edge, which is more
+        // informative.
         for (next, basis) in successors.iter().filter(|(_, basis)| *basis != Basis::Update) {
             self.add((writer, writer_of(*next)), Kind::WriteWrite, (version, *next), *basis);
         }
@@ -126,8 +131,9 @@ impl Graph {
         precede_all(self, joint);
         let mut writers: Vec<u32> = successors.iter().map(|(next, _)| writer_of(*next)).collect();
         writers.sort_unstable();
-        // A reader that writes a successor must not reach itself through the joint. More than two
-        // such readers only repeat a lost update.
+        // A reader that also writes a successor would reach itself through the joint node, so it
+        // gets direct edges instead. Two such readers are enough to show a lost update, so the rest
+        // are skipped.
         let mut direct = 0;
         for reader in readers {
             if writers.binary_search(reader).is_err() {

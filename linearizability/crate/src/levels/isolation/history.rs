@@ -1,4 +1,5 @@
-//! A history of transactions in flat tables, with each list that was read stored once.
+//! A history of transactions, stored in flat tables. A list that was read is stored as a prefix of
+//! its key's longest list where possible.
 
 use std::ops::Range;
 
@@ -28,7 +29,7 @@ pub(super) struct Transaction {
     pub(super) line: usize,
     pub(super) invoked: u64,
     pub(super) ending: Ending,
-    /// The last transaction that committed in the same session before it, or [`NONE`].
+    /// The last transaction that committed in the same session before this one, or [`NONE`].
     pub(super) previous: u32,
     pub(super) steps: Range<u32>,
 }
@@ -52,9 +53,10 @@ pub(super) enum Call {
     Write(Option<Token>),
     /// A read of a register.
     Read(Option<Token>),
-    /// A read of that many elements of the key's entry in [`History::longest`].
+    /// A read that returned a prefix of the key's entry in [`History::longest`]. Holds the prefix's
+    /// length.
     ReadPrefix(u32),
-    /// A read of that entry of [`History::divergent`].
+    /// A read that returned the list at this index of [`History::divergent`].
     ReadDivergent(u32),
     /// A read whose result is not known.
     Unanswered,
@@ -64,7 +66,7 @@ pub(super) enum Call {
 #[derive(Clone, Debug)]
 pub struct History {
     pub(super) objects: Objects,
-    /// In the order of invocation, the aborted ones too.
+    /// All transactions, including aborted ones, in the order of invocation.
     pub(super) transactions: Vec<Transaction>,
     pub(super) steps: Vec<Step>,
     pub(super) keys: Vec<Token>,
@@ -76,11 +78,12 @@ pub struct History {
     pub(super) initial: Option<Token>,
     pub(super) names: Names,
     pub(super) faults: Vec<Fault>,
-    /// The source of a history whose "values" are version numbers.
+    /// The original document and the versions inferred from it, if the "values" of this history are
+    /// version numbers.
     pub(super) numbered: Option<(TransactionDocument<VersionedOperation>, Inferred)>,
 }
 
-/// The most elements of a list that a sentence shows.
+/// The maximum number of list elements that a sentence shows.
 const LISTED_MAX: usize = 12;
 
 impl History {
@@ -99,10 +102,10 @@ impl History {
         }
     }
 
-    /// A history of registers whose answers carry version numbers.
+    /// Builds a history of registers from transactions whose results carry version numbers.
     ///
     /// # Errors
-    /// If an unreported version could be that of two writes.
+    /// Fails if a version that no write reported could belong to either of two writes.
     pub fn of_versioned(
         document: TransactionDocument<VersionedOperation>,
     ) -> Result<Self, Ambiguous> {
@@ -155,20 +158,21 @@ impl History {
         }
     }
 
-    /// What was done to the system meanwhile.
+    /// Returns the faults that were injected during the history.
     #[must_use]
     pub fn faults(&self) -> &[Fault] {
         &self.faults
     }
 
-    /// How many transactions there are, and how many of them have an unknown outcome.
+    /// Returns the number of transactions, and how many of them have an unknown outcome.
     #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let unknown = self.transactions.iter().filter(|it| it.ending == Ending::Unknown);
         (self.transactions.len(), unknown.count())
     }
 
-    /// The transaction at that position, as an operation whose action is its description.
+    /// Returns the transaction at position `at` as an operation whose action is a textual
+    /// description.
     #[must_use]
     pub fn operation(&self, at: usize) -> Operation<String> {
         let it = &self.transactions[at];

@@ -1,10 +1,11 @@
 //! The anomalies of the levels between read committed and snapshot isolation.
 //!
 //! Read atomic and monotonic atomic view are checked as in Biswas and Enea, "On the complexity of
-//! checking transactional consistency" (OOPSLA 2019). If a transaction has seen a write of T and reads
-//! a key that T also wrote, the version that it reads must be T's or a later one. That fixes the order
-//! of the two versions, and the level holds exactly if those orders close no cycle. At monotonic atomic
-//! view only the earlier reads of a transaction count as seen; at read atomic all of them do.
+//! checking transactional consistency" (OOPSLA 2019). If a transaction has seen a write of T, and
+//! reads a key that T also wrote, it must read T's version of that key or a later one. This fixes
+//! the order of the two versions. The level holds if and only if these orders create no cycle. For
+//! monotonic atomic view, only a transaction's earlier reads count as seen. For read atomic, all of
+//! its reads do.
 
 use rustc_hash::FxHashMap;
 
@@ -31,12 +32,14 @@ fn name(history: &History, transaction: u32) -> String {
     format!("T{}", history.transactions[transaction as usize].line)
 }
 
-/// Finds updates whose version is known not to follow the version that their transaction read.
+/// Finds transactions that read a key and then wrote it, where another transaction's write is known
+/// to lie in between.
 fn overwritten_cursors(history: &History, versions: &Versions) -> Vec<Found> {
     if history.objects == Objects::Registers && history.numbered.is_none() {
         return Vec::new();
     }
-    // A version has several known successors only where their order is open.
+    // Maps each version to its direct successor, or to `None` if it has several, whose order is
+    // then unknown.
     let mut successors: FxHashMap<u32, Option<u32>> = FxHashMap::default();
     for it in versions.order.iter().filter(|it| it.basis == Basis::Observed) {
         successors.entry(it.before).and_modify(|next| *next = None).or_insert(Some(it.after));
@@ -61,7 +64,8 @@ fn overwritten_cursors(history: &History, versions: &Versions) -> Vec<Found> {
     (0..).zip(&versions.list).filter_map(violation).take(EXAMPLES_MAX).collect()
 }
 
-/// A transaction read the version `read` although it saw `seen`, whose writer also wrote that key.
+/// Evidence of a possible fractured read. `reader` saw the version `seen`, and also read the
+/// version `read` of a key to which the writer of `seen` wrote a different version.
 #[derive(Clone, Copy)]
 struct Witness {
     reader: u32,
@@ -116,7 +120,8 @@ fn fractured_reads(history: &History, versions: &Versions, level: Isolation) -> 
     let inferred: Vec<Precedence> = witnesses.keys().map(order).collect();
     let cycles = cycles::find(history, versions, &inferred, &[Order::None]);
     for cycle in cycles.into_iter().filter(|it| matches!(it.class, Class::G0 | Class::G1c)) {
-        // A cycle without an inferred edge violates read committed, and is reported as that.
+        // A cycle without an inferred edge already violates read committed, and is reported
+        // elsewhere.
         let mut edges = cycle.cycle.iter().filter(|edge| edge.basis == Basis::Inferred);
         let Some(witness) = edges.find_map(|edge| witnesses.get(&edge.versions)) else { continue };
         let mut anomaly = witness.anomaly(history, versions, level);

@@ -5,7 +5,7 @@
 pub(super) enum Base {
     ReadUncommitted,
     ReadCommitted,
-    /// Neither implies the next two, nor is implied by them.
+    /// Incomparable with the next two levels: it neither implies them nor is implied by them.
     CursorStability,
     MonotonicAtomicView,
     ReadAtomic,
@@ -15,7 +15,7 @@ pub(super) enum Base {
     Serializable,
 }
 
-/// Which order, besides the dependencies, transactions must keep.
+/// The order that transactions must respect in addition to their dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Order {
     None,
@@ -35,7 +35,7 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// The levels that every report covers; none implies a later one.
+    /// The levels that every report covers, ordered so that no level implies a later one.
     pub const ALL: [Self; 13] = [
         Self::new(Base::ReadUncommitted, Order::None),
         Self::new(Base::ReadCommitted, Order::None),
@@ -64,13 +64,13 @@ impl Isolation {
         Self { base, order }
     }
 
-    /// The level of that [`name`](Self::name).
+    /// Returns the level with the given [`name`](Self::name).
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().chain(Self::INTERMEDIATE).copied().find(|level| level.name() == name)
     }
 
-    /// Its name on the command line, which is also Elle's.
+    /// Returns the level's name on the command line, which is the same as in Elle.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match (self.order, self.base) {
@@ -93,7 +93,8 @@ impl Isolation {
         }
     }
 
-    /// Whether it forbids all that `other` does, given that each process runs one transaction at a time.
+    /// Returns whether this level forbids everything that `other` forbids, assuming that each
+    /// process runs one transaction at a time.
     #[must_use]
     pub fn is_at_least(self, other: Self) -> bool {
         let is_apart = other.base == Base::CursorStability
@@ -101,7 +102,7 @@ impl Isolation {
         self.base >= other.base && !is_apart && self.order >= other.order
     }
 
-    /// Whether cycles with anti-dependencies can violate it.
+    /// Returns whether cycles with anti-dependencies can violate this level.
     pub(super) fn has_anti_dependencies(self) -> bool {
         self.base >= Base::Snapshot
     }

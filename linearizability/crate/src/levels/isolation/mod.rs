@@ -15,8 +15,9 @@
 //!    and above, `replay` executes the order that it finds.
 //! 4. `cycles` names the cycles, if there are any, and `report` puts them into words.
 //!
-//! A transaction of unknown outcome counts as committed exactly if one of its writes was read: any
-//! other can be removed from a valid execution. What it read is not known.
+//! A transaction of unknown outcome counts as committed if and only if one of its writes was read.
+//! Any other such transaction can be removed from a valid execution without making it invalid. The
+//! results of its own reads are not known.
 
 mod anomaly;
 mod cycles;
@@ -45,14 +46,17 @@ use super::transactions::list_append::Ambiguous;
 use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
-/// Solver steps for the level that was asked for, when there is no time limit: some seconds.
+/// The solver's step limit for the requested level when there is no time limit. It corresponds to a
+/// few seconds.
 const STEPS: u64 = 1 << 28;
 
-/// Solver steps for each other level, and in both cases this many more for each transaction.
+/// The solver's step limit for each of the other levels. Both step limits grow by
+/// `STEPS_PER_TRANSACTION` for each transaction.
 const STEPS_OF_OTHERS: u64 = 1 << 20;
 const STEPS_PER_TRANSACTION: u64 = 256;
 
-/// What the check holds at most for each transaction, and for each of its reads and writes.
+/// Upper bounds on the memory that the check needs for each transaction, and for each of its reads
+/// and writes.
 const BYTES_PER_TRANSACTION: usize = 96;
 const BYTES_PER_STEP: usize = 128;
 
@@ -60,7 +64,7 @@ const BYTES_PER_STEP: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Listing {
-    /// If it violates the level.
+    /// Only if the history violates the level.
     IfViolated,
     /// Always, so that a history that satisfies the level shows which stronger ones it violates.
     Always,
@@ -69,10 +73,12 @@ pub enum Listing {
 /// Decides whether a history satisfies an isolation level.
 ///
 /// # Errors
-/// If one value is appended to a list twice, so that reads do not identify their writers.
+/// Fails if the same value is appended to a list twice, because reads then do not identify their
+/// writers.
 ///
 /// # Panics
-/// If the evidence does not hold. That is a bug of this crate, never of the history.
+/// Panics if the evidence is invalid. This indicates a bug in this crate, and is never the fault of
+/// the history.
 pub fn judge(
     history: &History,
     level: Isolation,
@@ -116,13 +122,15 @@ impl Check<'_> {
     fn solve(&self, level: Isolation, steps: u64) -> Outcome {
         let Self { history, versions, limits } = *self;
         let solve = |level, steps| solver::solve(history, versions, level, steps, limits);
-        // Real time settles most choices, and what holds with it holds without.
+        // Try the real-time variant of the level first. Real time settles most of the solver's
+        // choices, and an order that is valid with it is also valid without it.
         let strict = Isolation { order: Order::RealTime, ..level };
         let is_open = history.objects == Objects::Registers && level.has_anti_dependencies();
         let guess = (is_open && strict != level && strict.is_at_least(level))
             .then(|| solve(strict, self.steps(STEPS_OF_OTHERS)))
             .filter(|outcome| matches!(outcome, Outcome::Ordered(_)));
-        // A serial order leaves fewer choices than snapshots do, and is often found sooner.
+        // Serializability leaves fewer choices than snapshot isolation, so a serial order is often
+        // found sooner.
         let serially = || {
             let outcome = solve(level, STEPS / 16);
             if !matches!(outcome, Outcome::Undecided(Shortage::Steps)) {
@@ -144,8 +152,9 @@ impl Check<'_> {
         outcome
     }
 
-    /// All anomalies: those that the history shows by itself, and for each weakest level that only
-    /// the solver refutes, one cycle. `outcome` is the solver's at the level `asked`.
+    /// Collects all anomalies. These are the anomalies that the history shows directly, plus one
+    /// cycle for each weakest level that only the solver can refute. `outcome` is the solver's
+    /// result at the level `asked`.
     fn anomalies(&self, asked: Isolation, outcome: Option<&Outcome>) -> Vec<Found> {
         let Self { history, versions, limits } = *self;
         let mut found = versions.anomalies.clone();
@@ -173,15 +182,15 @@ impl Check<'_> {
     }
 }
 
-/// A position as the tables store it.
+/// Converts a position to the `u32` that the tables store.
 fn number(at: usize) -> u32 {
     u32::try_from(at).expect("2^32 entries do not fit in memory")
 }
 
-/// No transaction, version or node.
+/// The marker for a missing transaction, version or node.
 const NONE: u32 = u32::MAX;
 
-/// Lists of items by a dense index, in two arrays.
+/// One list of items for each value of a dense index, stored compactly in two arrays.
 #[derive(Debug, Default)]
 struct Lists<T> {
     starts: Vec<u32>,

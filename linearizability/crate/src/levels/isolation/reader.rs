@@ -1,7 +1,7 @@
 //! Reads transactions in Elle's notation: `[:append key value]`, `[:w key value]`, `[:r key value]`.
 //!
-//! In a Jepsen history, a completion needs no invocation if its process never has one. Such a
-//! transaction may have begun at any time.
+//! In a Jepsen history, a process may have completions without invocations, provided that it has no
+//! invocations at all. Such a transaction may have begun at any time.
 
 use rustc_hash::FxHashMap;
 
@@ -18,7 +18,7 @@ use crate::token::Token;
 
 struct Reader {
     history: History,
-    /// Whether it follows Jepsen's conventions; `None` before the first event.
+    /// Whether the history follows Jepsen's conventions, or `None` before the first event.
     is_jepsen: Option<bool>,
     now: u64,
     /// The open transaction, or [`NONE`], of each process that has invoked one.
@@ -34,7 +34,7 @@ impl History {
     /// Reads transactions. `initial` is what registers hold before their first write.
     ///
     /// # Errors
-    /// Names the first line that is wrong.
+    /// Fails at the first invalid line. The error names the line.
     pub fn read(
         objects: Objects,
         initial: Option<&Datum>,
@@ -72,7 +72,7 @@ impl Reader {
         if time < before {
             return Err(EventError::ClockGoesBack { time, before }.into());
         }
-        // In lincheck's own formats, `key` means nothing to a transaction.
+        // In lincheck's own formats, the `key` field of a transaction is ignored.
         let scope = record.key.as_ref().filter(|_| is_jepsen);
         let scope = scope.and_then(|key| key.any_token(&mut self.history.names));
         let at = match (kind, self.open.get(&process).copied()) {

@@ -1,17 +1,18 @@
-//! Executes an order of starts and commits on a plain store: the evidence for *legal*, checked by
-//! code that knows nothing of versions and dependencies.
+//! Verifies a legal verdict by executing an order of starts and commits on a simple store. This
+//! code does not use versions or dependencies, so it is independent of the solver.
 //!
-//! A transaction reads the store as it is at its start, with its own writes. It commits only if no
-//! other has written one of its keys since. In a serial order, each commit directly follows its start.
+//! A transaction reads the store as it was at the transaction's start, plus its own writes. It may
+//! commit only if no other transaction has written one of its keys since that start. In a serial
+//! order, each commit directly follows its start.
 
 use super::history::{Call, History, Step};
 use super::level::{Base, Isolation, Order};
 use super::solver::Event;
 use crate::token::Token;
 
-/// How many of the events, from the first on, are an execution at that level.
+/// Returns the length of the longest prefix of `events` that is a valid execution at `level`.
 pub(super) fn valid_prefix(history: &History, events: &[Event], level: Isolation) -> usize {
-    // All that was written to each key; a register holds the last.
+    // All values written to each key, in order. A register holds the last of them.
     let mut store: Vec<Vec<Option<Token>>> = vec![Vec::new(); history.keys.len()];
     let mut written_at = vec![0; history.keys.len()];
     let mut started_at = vec![0; history.transactions.len()];
@@ -56,7 +57,8 @@ pub(super) fn valid_prefix(history: &History, events: &[Event], level: Isolation
     (1..).zip(events).take_while(is_valid).count()
 }
 
-/// False if a read saw something else than the store holds.
+/// Applies one step to the store. Returns false if the step is a read whose result differs from the
+/// store's content.
 fn perform(history: &History, step: Step, store: &mut [Vec<Option<Token>>]) -> bool {
     let held = &mut store[step.key as usize];
     match step.call {

@@ -14,43 +14,46 @@ use crate::explain::{enumerate, excerpt};
 use crate::judge::{Finding, Judgement};
 use crate::search::Shortage;
 
-/// A verdict, and what else is known.
+/// A verdict on a history of transactions, with the anomalies that were found.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// The verdict at the level that was asked for. A legal one has the order of the commits.
+    /// The verdict at the requested level. A legal verdict includes the order of the commits.
     pub judgement: Judgement,
     /// The anomalies, up to ten of each class; those that violate the level come first.
     pub anomalies: Vec<Anomaly>,
-    /// The levels that they rule out.
+    /// The levels that the anomalies rule out.
     pub ruled_out: Vec<Isolation>,
-    /// For an illegal history, the start of an order of commits, as far as it can be executed.
+    /// For an illegal history, the prefix of the solver's commit order that can be executed.
     pub partial_order: Vec<usize>,
-    /// The value that was read from registers without having been written, if there is just one.
+    /// The value that was read from registers but never written, if there is exactly one such
+    /// value.
     pub unwritten: Option<String>,
     /// Whether some read does not identify its writer, because a value was written twice.
     pub is_ambiguous: bool,
 }
 
-/// Something that some isolation levels forbid.
+/// An occurrence of a phenomenon that some isolation levels forbid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Anomaly {
-    /// Its class, such as `G1a` or `G-single-realtime`.
+    /// The name of the anomaly's class, such as `G1a` or `G-single-realtime`.
     pub name: String,
     /// The positions of the transactions involved.
     pub transactions: Vec<usize>,
-    /// Their lines, in the same order.
+    /// The line numbers of the transactions, in the same order as `transactions`.
     pub lines: Vec<usize>,
-    /// If it is a cycle, its edges, each from where the one before led to.
+    /// The edges of the cycle, if the anomaly is a cycle. Each edge starts where the previous one
+    /// ends.
     pub cycle: Vec<Dependency>,
-    /// One line.
+    /// A one-line description of the anomaly.
     pub summary: String,
     /// The explanation, a sentence on each line. `T17` is the transaction invoked at line 17.
     pub prose: String,
-    /// The levels that forbid it.
+    /// The levels that forbid the anomaly.
     pub rules_out: Vec<Isolation>,
-    /// Whether it depends on an order of versions that follows only from assuming a level.
+    /// Whether the anomaly depends on an order of versions that was inferred by assuming that a
+    /// level holds.
     pub is_inferred: bool,
 }
 
@@ -60,13 +63,13 @@ pub struct Anomaly {
 pub struct Dependency {
     /// The position of the transaction that must come first.
     pub from: usize,
-    /// The position of the other.
+    /// The position of the transaction that must come second.
     pub to: usize,
     /// `ww`, `wr`, `rw`, `process` or `realtime`.
     pub kind: &'static str,
-    /// The key, for the first three.
+    /// The key that causes a `ww`, `wr` or `rw` dependency.
     pub key: Option<String>,
-    /// Why, in one sentence.
+    /// One sentence that explains the dependency.
     pub reason: String,
 }
 

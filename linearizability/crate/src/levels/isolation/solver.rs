@@ -1,17 +1,20 @@
-//! Looks for an order of the open versions that keeps the dependencies acyclic.
+//! Searches for an order of the *open* versions, those whose order the history does not reveal,
+//! that keeps the dependency graph acyclic.
 //!
-//! At snapshot isolation a transaction is two nodes, its start and its commit. An anti-dependency
-//! goes from a start to a commit, every other dependency from a commit to a start. That graph has a
-//! cycle exactly if the dependencies have one without adjacent anti-dependencies (Cerone and Gotsman
-//! 2016). At the other levels a transaction is one node.
+//! At snapshot isolation, a transaction is two nodes: its start and its commit. An anti-dependency
+//! goes from a start to a commit, and every other dependency from a commit to a start. This graph
+//! has a cycle if and only if the dependencies have a cycle without adjacent anti-dependencies
+//! (Cerone and Gotsman 2016). At the other levels, a transaction is one node.
 //!
-//! The versions of a key form *runs*, in which each writer read the version before. Two runs of one
-//! key must not overlap: one ends, with all its readers, before the other begins. The solver keeps a
-//! topological order that starts out close to real time. Where two runs overlap in it, the solver
-//! decides which comes first and adds that as edges. If they close a cycle, it takes back the latest
-//! decision on the cycle, with what followed from it, and asserts the opposite (dynamic
-//! backtracking, Ginsberg 1993). A cycle without any decision refutes the level; an order without
-//! overlaps is an execution. Both answers are exact.
+//! The versions of a key form *runs*, in which each writer read the previous version. Two runs of
+//! the same key must not overlap: one run and all its readers must end before the other begins.
+//!
+//! The solver maintains a topological order, which initially is close to real time. Where two runs
+//! overlap in that order, the solver decides which comes first and adds the corresponding edges. If
+//! these edges close a cycle, it retracts the latest decision on the cycle and everything that
+//! followed from it, and asserts the opposite (dynamic backtracking, Ginsberg 1993). A cycle that
+//! involves no decision refutes the level, and an order without overlaps is a valid execution. Both
+//! answers are exact.
 
 mod dag;
 
@@ -38,8 +41,8 @@ pub(super) enum Event {
 pub(super) enum Outcome {
     /// An execution of all committed transactions.
     Ordered(Vec<Event>),
-    /// There is none. The level implies `inferred`, and with that there is a cycle. `events` is the
-    /// order that the solver had reached.
+    /// No valid execution exists. The level implies the version orders in `inferred`, and they
+    /// create a cycle. `events` is the order that the solver had reached.
     Refuted {
         inferred: Vec<Precedence>,
         events: Vec<Event>,
@@ -52,24 +55,26 @@ pub(super) enum Outcome {
 struct Run {
     first: u32,
     last: u32,
-    /// A node after all readers of the last version; [`NONE`] if it has none.
+    /// A node that follows all readers of the last version, or [`NONE`] if that version has no
+    /// readers.
     read: u32,
 }
 
-/// One run precedes another.
+/// The assertion that one run precedes another.
 struct Fact {
     runs: (Run, Run),
-    /// The decisions that it follows from, by their positions among the facts; a decision has itself.
+    /// The decisions that this fact follows from, given by their positions in the list of facts. A
+    /// decision lists itself.
     decisions: BTreeSet<u32>,
     holds: bool,
 }
 
-/// Where transactions are in the solver's graph.
+/// Maps transactions to nodes of the solver's graph.
 #[derive(Clone, Copy)]
 struct Nodes<'a> {
     versions: &'a Versions,
     transactions: u32,
-    /// Nodes for each transaction: 1 or 2.
+    /// The number of nodes for each transaction: 1 or 2.
     width: u32,
 }
 
@@ -158,7 +163,7 @@ pub(super) fn solve(
         keys.push(runs);
     }
 
-    // Nodes that are no transaction are placed as early as they can be.
+    // Auxiliary nodes, which are not transactions, are placed as early as possible.
     let wanted = (nodes.start(nodes.transactions)..count).chain(times.iter().map(|it| it.1));
     let dag = match Dag::new(count, edges, wanted) {
         Ok(dag) => dag,
@@ -182,9 +187,10 @@ fn precedence((one, other): (Run, Run)) -> Precedence {
     Precedence { before: one.last, after: other.first, basis: Basis::Inferred }
 }
 
-/// The runs of a key, the one of its first version first.
+/// Splits the open versions of a key into runs. The run that starts with `key.first` comes first.
 fn runs_of(key: &OpenKey, versions: &Versions) -> Vec<Run> {
-    // An update outside of the open versions contradicts the known order: a cycle shows that.
+    // Ignore an update that is not among the open versions. It contradicts the known order, and
+    // will show up as a cycle.
     let update = |version: u32| {
         let update = versions.list[version as usize].update;
         key.others.binary_search(&update).ok()
@@ -266,10 +272,12 @@ impl Solver<'_> {
             for other in on_cycle {
                 decisions.extend(&self.facts[other as usize].decisions);
             }
-            // The facts are what grows: each costs as much as it holds.
+            // The facts are the only data that keeps growing, so charge steps in proportion to the
+            // size of each.
             self.dag.steps += 64 + 16 * decisions.len() as u64;
             let Some(culprit) = decisions.pop_last() else {
-                // If the guess failed by itself, it makes the more natural counterexample.
+                // If the guess failed without depending on other decisions, it is a more natural
+                // counterexample than its opposite.
                 return Ok(Some(if fact == decision + 1 { guess } else { runs }));
             };
             for later in culprit..fact {

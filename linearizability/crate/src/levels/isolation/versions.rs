@@ -1,12 +1,13 @@
-//! The writer and the readers of each version, and what the history reveals about their order.
+//! Infers the writer and the readers of each version, and as much of the order of the versions as
+//! the history reveals.
 //!
 //! | history | known order |
 //! |---|---|
-//! | lists | that of the longest list read; unread appends come after it |
-//! | registers | the initial value comes first; a transaction writes after what it read |
-//! | version numbers | that of the numbers |
+//! | lists | the order of the longest list that was read; appends that were never read come after it |
+//! | registers | the initial value comes first; a transaction's write comes after the version that it read |
+//! | version numbers | the order of the numbers |
 //!
-//! What remains unknown is listed as [`OpenKey`]s for the solver.
+//! Versions whose order remains unknown are listed as [`OpenKey`]s for the solver.
 
 mod reads;
 
@@ -19,23 +20,23 @@ use crate::levels::transactions::list_append::Ambiguous;
 use crate::levels::transactions::{AnomalyClass, Ending, Reason};
 use crate::token::Token;
 
-/// In the table of values: several transactions write it.
+/// Marks a value in `by_value` that several transactions write.
 const SEVERAL: u32 = NONE - 1;
 
 /// One write, or the initial state of a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version {
     pub(super) key: u32,
-    /// [`NONE`] for the initial state.
+    /// The transaction that wrote the version, or [`NONE`] for the initial state.
     pub(super) writer: u32,
     /// The position of the write in [`History::steps`].
     step: u32,
     /// The writer's previous write to this key, or [`NONE`].
     earlier: u32,
-    /// Whether it is the writer's last write to this key.
+    /// Whether this is the writer's last write to this key.
     pub(super) is_final: bool,
     /// The final write of a transaction that read this version and then wrote the key, or [`NONE`].
-    /// At snapshot isolation and above, that is the next version.
+    /// At snapshot isolation and above, that write must be the next version.
     pub(super) update: u32,
 }
 
@@ -48,20 +49,20 @@ impl Version {
     }
 }
 
-/// How it is known that one version precedes another.
+/// The reason why one version is known to precede another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
-    /// A list, the version numbers, or the earlier one is the initial state.
+    /// A list or the version numbers show the order, or the earlier version is the initial state.
     Observed,
-    /// The writer of the later one read the earlier one.
+    /// The writer of the later version read the earlier version.
     Update,
-    /// The writer of the earlier one read the later one after its own write.
+    /// The writer of the earlier version read the later version after its own write.
     Overwritten,
     /// The solver found that the opposite order violates the level.
     Inferred,
 }
 
-/// One version precedes another, not necessarily directly.
+/// The fact that one version precedes another, not necessarily directly.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Precedence {
     pub(super) before: u32,
@@ -80,11 +81,13 @@ pub(super) struct OpenKey {
 /// What is known about the versions of a history.
 #[derive(Debug, Default)]
 pub(super) struct Versions {
-    /// The initial state of each key at the key's number, then all writes.
+    /// All versions. The initial states come first, indexed by the number of their key, and the
+    /// writes follow.
     pub(super) list: Vec<Version>,
     /// For each version, the other transactions that read it.
     pub(super) readers: Lists<u32>,
-    /// Write-read dependencies that give no anti-dependency: version and reader.
+    /// Reads that create a write-read dependency but no anti-dependency, as pairs of version and
+    /// reader.
     pub(super) irregular_reads: Vec<(u32, u32)>,
     pub(super) order: Vec<Precedence>,
     /// Write-write dependencies of registers that reads reveal even at read uncommitted.
@@ -94,11 +97,12 @@ pub(super) struct Versions {
     pub(super) open_keys: Vec<OpenKey>,
     /// For each transaction, whether it counts as committed.
     pub(super) committed: Vec<bool>,
-    /// The anomalies that need no cycle.
+    /// The anomalies that can be detected without finding a cycle.
     pub(super) anomalies: Vec<Found>,
-    /// Why some reads do not identify their writers, if so. Nothing is inferred from those.
+    /// If some reads do not identify their writers, a message that says why. Nothing is inferred
+    /// from those reads.
     pub(super) ambiguous: Option<String>,
-    /// The values that were read from registers without having been written, up to two.
+    /// Up to two values that were read from registers but never written.
     pub(super) unwritten: Vec<Option<Token>>,
 }
 
@@ -108,7 +112,7 @@ struct Inference<'a> {
     by_value: FxHashMap<(u32, Option<Token>), u32>,
     /// For each key, the version of each element of its longest list; [`NONE`] if it was never written.
     elements: Vec<Vec<u32>>,
-    /// The keys whose reads contradict each other.
+    /// For each key, whether its reads contradict each other.
     diverges: Vec<bool>,
     counts: FxHashMap<Class, usize>,
 }
@@ -142,7 +146,7 @@ impl Inference<'_> {
         transaction.is_some_and(|it| it.ending == Ending::Aborted)
     }
 
-    /// `T17`, by the line of its invocation.
+    /// Names a transaction after the line of its invocation, such as `T17`.
     fn name(&self, transaction: u32) -> String {
         format!("T{}", self.history.transactions[transaction as usize].line)
     }
@@ -202,7 +206,9 @@ impl Inference<'_> {
         Ok(())
     }
 
-    /// The version that a read of a value means, when two have that value.
+    /// Decides which version a read refers to when two versions have the same value. A write that
+    /// was not aborted is preferred. Otherwise the result is `SEVERAL` for a register, and an error
+    /// for a list.
     fn written_twice(&self, first: u32, second: u32) -> Result<u32, Ambiguous> {
         if first == SEVERAL {
             return Ok(SEVERAL);
@@ -222,7 +228,7 @@ impl Inference<'_> {
         Err(Ambiguous { line: line(other), first: line(one), key, value })
     }
 
-    /// Takes over what was found while values were matched with version numbers.
+    /// Imports the anomalies that were found while values were matched with version numbers.
     fn adopt_anomalies(&mut self) {
         let history = self.history;
         let Some((_, inferred)) = &history.numbered else { return };
@@ -281,7 +287,7 @@ impl Inference<'_> {
         }
     }
 
-    /// Orders the committed elements of the longest list, and returns the last.
+    /// Orders the committed elements of the longest list, and returns the last of these versions.
     fn order_by_list(&mut self, key: u32, is_listed: &mut [bool]) -> u32 {
         let mut last = key;
         for version in std::mem::take(&mut self.elements[key as usize]) {
@@ -295,7 +301,8 @@ impl Inference<'_> {
         last
     }
 
-    /// Orders the writes whose number is known; true if those are all that matter.
+    /// Orders the writes whose version number is known. Returns true if this includes every
+    /// transaction's final write to the key.
     fn order_by_number(&mut self, key: u32, writes: &[u32]) -> bool {
         let history = self.history;
         let mut numbered: Vec<_> =

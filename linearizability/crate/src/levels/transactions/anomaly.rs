@@ -1,46 +1,47 @@
-//! What can be wrong with transactions, by the names of the literature, and in words.
+//! The anomalies of transactions, with their names from the literature and their explanations.
 
 use std::fmt::Write as _;
 
 use super::{NEVER, Transactions};
 
-/// The kinds of anomalies, the worst first.
+/// The kinds of anomalies, from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AnomalyClass {
     /// A read of a value that was never written.
     Garbage,
-    /// A transaction did not see what it had seen or written itself just before.
+    /// A read contradicts an earlier read or write of the same transaction.
     Internal,
-    /// One version was installed twice, or one value stands twice in a list.
+    /// A version was installed twice, or a value appears twice in a list.
     DuplicateWrite,
     /// Reads of one list that are not prefixes of one another (Elle, section 4.2).
     IncompatibleOrder,
-    /// G1a, aborted read: a read of what an aborted transaction wrote (Adya, section 4.2.3).
+    /// G1a, aborted read: a read of a value that an aborted transaction wrote (Adya, section
+    /// 4.2.3).
     G1a,
-    /// G1b, intermediate read: a read of what its transaction overwrote itself.
+    /// G1b, intermediate read: a read of a value that the writing transaction later overwrote.
     G1b,
     /// G0, write cycle: `ww` edges only.
     G0,
     /// G1c, circular information flow: `ww` and `wr` edges.
     G1c,
-    /// Lost update: two transactions read one version and both installed a next one.
+    /// Lost update: two transactions read the same version, and both installed a later one.
     LostUpdate,
-    /// G-single, read skew and its like: exactly one `rw` edge.
+    /// G-single, which includes read skew: a cycle with exactly one `rw` edge.
     GSingle,
-    /// G2, write skew and its like: several `rw` edges.
+    /// G2, which includes write skew: a cycle with several `rw` edges.
     G2,
-    /// As G0, but only together with real time.
+    /// A G0 cycle that also needs real-time edges.
     G0RealTime,
-    /// As G1c, but only together with real time: a read from the future.
+    /// A G1c cycle that also needs real-time edges: a read from the future.
     G1cRealTime,
-    /// As G-single, but only together with real time: a stale read.
+    /// A G-single cycle that also needs real-time edges: a stale read.
     GSingleRealTime,
-    /// As G2, but only together with real time.
+    /// A G2 cycle that also needs real-time edges.
     G2RealTime,
 }
 
 impl AnomalyClass {
-    /// Its name, as on the command line.
+    /// Returns the name of the class, as printed on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -63,33 +64,34 @@ impl AnomalyClass {
     }
 }
 
-/// Why one transaction comes before another, or what is wrong between them.
+/// The reason why one transaction must come before another, or the version over which the two
+/// conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// The second installed the version after the one that the first installed.
+    /// The second transaction installed the successor of a version that the first installed.
     WriteWrite {
         /// The key.
         key: u32,
-        /// The version that the first installed.
+        /// The version that the first transaction installed.
         version: u64,
     },
-    /// The second read what the first installed.
+    /// The second transaction read a version that the first installed.
     WriteRead {
         /// The key.
         key: u32,
-        /// The version that the first installed.
+        /// The version that the first transaction installed.
         version: u64,
     },
-    /// The second installed the version after the one that the first read.
+    /// The second transaction installed the successor of a version that the first read.
     ReadWrite {
         /// The key.
         key: u32,
-        /// The version that the first read.
+        /// The version that the first transaction read.
         version: u64,
     },
-    /// The first returned strictly before the second was invoked.
+    /// The first transaction returned strictly before the second was invoked.
     RealTime,
-    /// No order: both have to do with this version.
+    /// Both transactions are involved with this version. No order between them is implied.
     Version {
         /// The key.
         key: u32,
@@ -98,41 +100,43 @@ pub enum Reason {
     },
 }
 
-/// One transaction and another, and what is between them.
+/// A relation between two transactions, used as evidence of an anomaly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Dependency {
-    /// The position of the first.
+    /// The position of the first transaction.
     pub from: u32,
-    /// The position of the second; the same if there is only one.
+    /// The position of the second transaction. Equal to `from` if only one transaction is involved.
     pub to: u32,
-    /// What is between them.
+    /// The relation between the two transactions.
     pub reason: Reason,
 }
 
 impl Dependency {
-    /// About one transaction.
+    /// Creates evidence that involves only one transaction.
     #[must_use]
     pub const fn alone(transaction: u32, reason: Reason) -> Self {
         Self { from: transaction, to: transaction, reason }
     }
 }
 
-/// Something that cannot be.
+/// A violation of serializability, with its evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// Its class.
+    /// The class of the anomaly.
     pub class: AnomalyClass,
-    /// For a cycle its edges, each from where the one before led to; otherwise what was seen.
+    /// For a cycle, its edges, each starting where the previous one ends. Otherwise, the
+    /// observation that is anomalous.
     pub evidence: Vec<Dependency>,
 }
 
 /// Formats the keys, versions and transactions of an anomaly.
 pub trait TransactionFormatter {
-    /// A key: `x`.
+    /// Formats a key, for example as `x`.
     fn key(&self, key: u32) -> String;
-    /// A version of a key, after "version" or alone: `version 3`, `[1 2 3]`.
+    /// Formats a version of a key, for example as `version 3` or `[1 2 3]`.
     fn version(&self, key: u32, version: u64) -> String;
-    /// All that the transaction did, in its order: `append x 3, read y -> [1 2]`.
+    /// Formats all operations of a transaction in order, for example as
+    /// `append x 3, read y -> [1 2]`.
     fn transaction(&self, at: u32) -> String;
 }
 
@@ -147,7 +151,7 @@ impl Anomaly {
             || (self.class >= AnomalyClass::G0 && self.class != AnomalyClass::LostUpdate)
     }
 
-    /// The positions of the transactions in it, each once.
+    /// Returns the positions of the transactions involved, without duplicates.
     #[must_use]
     pub fn transactions(&self) -> Vec<u32> {
         let mut found = Vec::new();
@@ -161,7 +165,7 @@ impl Anomaly {
         found
     }
 
-    /// One sentence.
+    /// Returns a one-sentence summary.
     #[must_use]
     pub fn summary(&self, transactions: &Transactions) -> String {
         let names: Vec<String> =
@@ -170,7 +174,7 @@ impl Anomaly {
         format!("{}: {what} {}", self.class.name(), names.join(", "))
     }
 
-    /// The whole story: each edge, and why it cannot be.
+    /// Returns the full explanation, which describes each edge and why the result is impossible.
     #[must_use]
     pub fn prose(
         &self,
@@ -226,7 +230,7 @@ impl Anomaly {
         prose
     }
 
-    /// What is wrong with a version, without a cycle.
+    /// Describes an anomaly that concerns a single version and is not a cycle.
     fn seen(&self, from: &str, to: &str, key: &str, version: &str) -> String {
         match self.class {
             AnomalyClass::Garbage => {
@@ -269,7 +273,7 @@ impl Anomaly {
     }
 }
 
-/// `the transaction of process 3 (line 17)`.
+/// Names a transaction, for example as `the transaction by process 3 (line 17)`.
 fn name(transactions: &Transactions, at: u32) -> String {
     let transaction = &transactions.list()[at as usize];
     let unknown = if transaction.returned == NEVER { ", outcome unknown" } else { "" };

@@ -1,12 +1,15 @@
-//! Names what is wrong when no serial order exists: the worst class of cycle, and a shortest cycle
-//! of that class.
+//! Explains why no serial order exists, by finding the most severe class of cycle and a shortest
+//! cycle of that class.
 //!
-//! Only what lies on a cycle, or between two, is looked at: what has no predecessor left was
-//! executed already, what has no successor left is taken away here, and the rest falls apart into
-//! strongly connected components (Tarjan 1972). Real time is a chain with one node for each return:
-//! a transaction leads to its return, that to the next return, and each to the transactions that
-//! were invoked before the next one. Within a component a breadth-first search for each class, with
-//! the edges that the class allows, finds a shortest cycle (Elle, section 6).
+//! Only transactions that lie on a cycle, or between two cycles, are examined. The forward pass has
+//! already removed the transactions without remaining predecessors, and this module removes those
+//! without remaining successors. The rest is split into strongly connected components (Tarjan
+//! 1972). Within a component, a breadth-first search over the edges that a class allows finds a
+//! shortest cycle of that class (Elle, section 6).
+//!
+//! Real time is represented by a chain with one node for each return. A transaction has an edge to
+//! its return node. Each return node has edges to the next return node, and to the transactions
+//! that were invoked between the two returns.
 
 use std::collections::VecDeque;
 
@@ -17,12 +20,13 @@ use super::{Action, NEVER, RealTime, Transactions};
 use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
-/// Edges that one class may look at. Beyond that the shortest cycle so far is taken: with so many
-/// transactions in one component any cycle is evidence enough.
+/// The number of edges that the search for one class may visit before it settles for the shortest
+/// cycle found so far. In a component that large, any cycle is good enough as evidence.
 const EDGES_PER_CLASS: u64 = 1 << 22;
 
-/// And so many without having found a cycle of the class, which only one with exactly one
-/// anti-dependency can need: then a cycle of a milder class is reported.
+/// The number of edges that the search may visit without finding any cycle of its class. Only the
+/// search for exactly one anti-dependency can reach this limit. A cycle of a less severe class is
+/// then reported.
 const EDGES_IN_VAIN: u64 = 1 << 26;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,19 +34,19 @@ enum Kind {
     WriteWrite,
     WriteRead,
     ReadWrite,
-    /// From a transaction to its return, or on from a return.
+    /// A real-time edge, which leads into or out of a return node.
     Time,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Edge {
     to: u32,
-    /// The version that the first of the two wrote or read.
+    /// The version that the edge's source wrote or read.
     version: u32,
     kind: Kind,
 }
 
-/// What a class of cycle is made of.
+/// The kinds of edge that a class of cycle consists of.
 #[derive(Clone, Copy)]
 struct Pattern {
     reads: bool,
@@ -58,7 +62,7 @@ enum AntiDependencies {
 }
 
 impl Pattern {
-    /// Whether a cycle of this pattern can have such an edge anywhere.
+    /// Returns whether a cycle of this pattern may contain an edge of this kind.
     fn admits(self, kind: Kind) -> bool {
         match kind {
             Kind::WriteWrite => true,
@@ -69,7 +73,7 @@ impl Pattern {
     }
 }
 
-/// The worst first.
+/// The patterns of all classes of cycle, from most to least severe.
 const PATTERNS: [Pattern; 8] = {
     use AntiDependencies::{Any, None, One};
     const fn pattern(reads: bool, anti_dependencies: AntiDependencies, time: bool) -> Pattern {
@@ -87,7 +91,7 @@ const PATTERNS: [Pattern; 8] = {
     ]
 };
 
-/// The worst anomaly among those that were not executed.
+/// Returns the most severe anomaly among the transactions that could not be executed.
 pub(super) fn worst(
     transactions: &Transactions,
     versions: &mut Versions,
@@ -139,7 +143,8 @@ fn successors(
     owner: u32,
     mut visit: impl FnMut(u32, Kind, u32),
 ) {
-    // What follows a marker was written after what stands before it.
+    // The "readers" of a marker are really later writers of the list, so their edges are
+    // write-write edges.
     let is_marker = transactions.is_marker(owner);
     let to_reader = if is_marker { Kind::WriteWrite } else { Kind::WriteRead };
     for position in transactions.range(owner as usize) {
@@ -165,11 +170,11 @@ fn successors(
     }
 }
 
-/// Transactions by time.
+/// Transactions sorted by time.
 struct Clock {
-    /// In the order of invocation.
+    /// The transactions in the order of their invocations.
     by_invocation: Vec<u32>,
-    /// Those that returned, in that order.
+    /// The transactions that returned, in the order of their returns.
     by_return: Vec<u32>,
 }
 
@@ -185,7 +190,8 @@ impl Clock {
     }
 }
 
-/// The edges among few transactions. Nodes below `members.len()` are these, the others returns.
+/// The dependency graph of a subset of the transactions. Nodes below `members.len()` are those
+/// transactions, and the other nodes are returns.
 struct Graph {
     members: Vec<u32>,
     starts: Vec<u32>,
@@ -251,13 +257,13 @@ impl Graph {
         node as usize >= self.members.len()
     }
 
-    /// The edges from a node, with their positions.
+    /// Returns the range of positions in `edges` that holds the edges from `node`.
     fn from(&self, node: u32) -> std::ops::Range<usize> {
         self.starts[node as usize] as usize..self.starts[node as usize + 1] as usize
     }
 
-    /// The number of each node's component as far as a pattern's edges lead (Tarjan 1972, without
-    /// recursion).
+    /// Returns the strongly connected component of each node, using only the edges that `pattern`
+    /// admits (Tarjan 1972, without recursion).
     fn components(&self, pattern: Pattern) -> Vec<u32> {
         const UNSEEN: u32 = u32::MAX;
         let count = self.nodes();
@@ -313,17 +319,17 @@ impl Graph {
     }
 }
 
-/// A step of a cycle: the position of the edge, and the node that it leaves.
+/// A step of a cycle: the node that it leaves, and the position of the edge.
 type Step = (u32, usize);
 
 /// Looks for shortest cycles.
 struct Search<'a> {
     graph: &'a Graph,
-    /// Of the pattern that is looked for: without a way back there is no cycle.
+    /// The component of each node under the current pattern. A cycle never leaves its component.
     components: Vec<u32>,
-    /// In which round a node was reached.
+    /// For each node, the last round of the search that reached it.
     reached: Vec<u32>,
-    /// The step by which it was reached.
+    /// For each node, the step by which the search reached it.
     through: Vec<Step>,
     round: u32,
 }
@@ -343,7 +349,8 @@ impl<'a> Search<'a> {
         let mut looked = 0;
         for start in 0..number(self.graph.members.len()) {
             let shorter_than = best.as_ref().map_or(usize::MAX, |cycle| self.length(cycle));
-            // The others are there if a way leads back, and are found at once.
+            // Only a cycle with exactly one anti-dependency can be missing from a component. For
+            // the other patterns, any way back closes a cycle, which is found quickly.
             let may_be_missing = pattern.anti_dependencies == AntiDependencies::One;
             let most = match best {
                 Some(_) => EDGES_PER_CLASS,
@@ -365,15 +372,16 @@ impl<'a> Search<'a> {
         best
     }
 
-    /// How many transactions are on the cycle.
+    /// Returns the number of transactions on the cycle.
     fn length(&self, cycle: &[Step]) -> usize {
         cycle.iter().filter(|(from, _)| !self.graph.is_return(*from)).count()
     }
 
-    /// A shortest one that begins at `start`, with its anti-dependency if it has to have one.
+    /// Finds a shortest cycle that begins at `start`. If the pattern requires an anti-dependency,
+    /// the first edge must be one.
     fn shortest_at(&mut self, start: u32, pattern: Pattern, looked: &mut u64) -> Option<Vec<Step>> {
         self.round += 1;
-        // Steps to a return or from return to return cost nothing: near ones go to the front.
+        // Return nodes do not add to the length of a cycle, so they go to the front of the queue.
         let mut queue = VecDeque::from([start]);
         while let Some(node) = queue.pop_front() {
             for at in self.graph.from(node) {
@@ -407,7 +415,7 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// The steps from `start` round to `last`.
+    /// Reconstructs the cycle that begins at `start` and ends with the step `last`.
     fn path(&self, start: u32, last: Step) -> Vec<Step> {
         let mut steps = vec![last];
         let mut node = last.0;
@@ -421,7 +429,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The cycle in terms of transactions, and its class.
+/// Converts a cycle to dependencies between transactions, and determines its class.
 fn classify(
     transactions: &Transactions,
     versions: &Versions,
@@ -442,7 +450,8 @@ fn classify(
         }
         let to = graph.members[to as usize];
         if transactions.is_marker(from) {
-            // The edge to the marker said it all; it leads on to here.
+            // The edge into the marker already gives the reason, so extend that edge to this
+            // transaction.
             let to_marker = evidence.last_mut().expect("a cycle does not start at a marker");
             to_marker.to = to;
             from = to;

@@ -1,4 +1,4 @@
-//! From transactions that were read to a verdict with its evidence in words.
+//! Checks the transactions that were read from a file, and describes the verdict and its evidence.
 
 use std::fmt::Write as _;
 use std::time::Instant;
@@ -16,18 +16,18 @@ use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
 use crate::token::{Names, Token};
 
-/// A kind of transactions that can be judged.
+/// A kind of transaction operation whose histories can be checked.
 pub trait Judged: TransactionDialect {
-    /// Gives every version its place.
+    /// Infers the version that each operation read or wrote.
     ///
     /// # Errors
-    /// When values are not distinct where only they tell versions apart.
+    /// Fails if versions can be told apart only by their values, and those values are not distinct.
     fn infer(transactions: &[Observed<Self>]) -> Result<Inferred, Ambiguous>;
 
-    /// The operation in words; `answered` if its answer came.
+    /// Describes the operation. `answered` is true if its result is known.
     fn words(&self, names: &Names, answered: bool) -> String;
 
-    /// A version in words.
+    /// Describes a version of a key.
     fn version(inferred: &Inferred, names: &Names, key: u32, version: u64) -> String;
 }
 
@@ -88,7 +88,7 @@ impl Judged for VersionedOperation {
     }
 }
 
-/// The most values of a list that a sentence shows.
+/// The maximum number of list elements that a sentence shows.
 const LISTED_MAX: usize = 12;
 
 fn list(names: &Names, values: &[Token]) -> String {
@@ -119,7 +119,7 @@ impl<O: Judged> TransactionFormatter for DocumentFormatter<'_, O> {
     }
 }
 
-/// All operations of a transaction in words.
+/// Describes all operations of a transaction.
 #[must_use]
 pub fn words<O: Judged>(document: &TransactionDocument<O>, observed: &Observed<O>) -> String {
     let answered = matches!(observed.ending, Ending::Committed(_));
@@ -128,7 +128,7 @@ pub fn words<O: Judged>(document: &TransactionDocument<O>, observed: &Observed<O
     operations.join(", ")
 }
 
-/// The transactions as operations whose action is their words.
+/// Converts the transactions to operations whose action is a textual description.
 #[must_use]
 pub fn as_operations<O: Judged>(document: &TransactionDocument<O>) -> Vec<Operation<String>> {
     let operation = |observed: &Observed<O>| {
@@ -148,16 +148,18 @@ pub fn as_operations<O: Judged>(document: &TransactionDocument<O>) -> Vec<Operat
     document.transactions.iter().map(operation).collect()
 }
 
-/// What inferring versions and ordering takes at most, measured: for each transaction,
+/// A measured upper bound on the memory that inferring and ordering the versions needs for each
+/// transaction.
 const BYTES_PER_TRANSACTION: usize = 96;
 
-/// and for each access.
+/// A measured upper bound on the memory that inferring and ordering the versions needs for each
+/// access.
 const BYTES_PER_ACCESS: usize = 48;
 
-/// Decides transactions and tells the evidence.
+/// Checks a history, and returns the verdict with its evidence.
 ///
 /// # Errors
-/// When values are not distinct where only they tell versions apart.
+/// Fails if versions can be told apart only by their values, and those values are not distinct.
 pub fn judge<O: Judged>(
     document: &TransactionDocument<O>,
     real_time: RealTime,
@@ -193,7 +195,7 @@ pub fn judge<O: Judged>(
     })
 }
 
-/// A verdict with its evidence.
+/// Converts a verdict to a finding that describes its evidence.
 fn tell<O: Judged>(
     verdict: Verdict,
     document: &TransactionDocument<O>,

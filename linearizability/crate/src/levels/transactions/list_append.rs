@@ -1,14 +1,16 @@
-//! Lists that transactions append to and read whole: a read tells the order of the versions.
+//! Infers versions for transactions that append to lists and read whole lists. Each read reveals
+//! the order of the versions up to that point.
 //!
-//! Source: Elle (VLDB 2020), sections 4.1 and 4.2. If appended values are distinct, the longest
-//! list read of a key names the installer of each of its versions in their order, and every other
-//! read must be a prefix of it. Beyond Elle, committed appends that were never read are
-//! put behind the longest list:
+//! Source: Elle (VLDB 2020), sections 4.1 and 4.2. If the appended values are distinct, the longest
+//! list that was read from a key identifies the installer of each version, in order. Every other
+//! read must be a prefix of that list. Going beyond Elle, committed appends that were never read
+//! are placed after the longest list:
 //!
-//! - one whose transaction read the longest list itself comes next; two such lost an update;
-//! - several others may come in any order. A *marker*, a transaction of our own, stands after the
-//!   longest list's installer and readers and before all of them, so that nothing else is said of
-//!   their order; and nothing needs to be, as none of them was read.
+//! - An append whose transaction read the longest list comes directly after it. Two such
+//!   transactions are a lost update.
+//! - The other appends may come in any order, because none of them was read. A synthetic
+//!   transaction, called a *marker*, is placed after the installer and the readers of the longest
+//!   list and before all those appends. It adds no order among the appends themselves.
 
 use std::collections::{HashMap, HashSet};
 
@@ -19,9 +21,9 @@ use crate::token::Token;
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Ending {
-    /// It took effect, and returned at that time.
+    /// The transaction took effect, and returned at the given time.
     Committed(u64),
-    /// It certainly had no effect.
+    /// The transaction certainly had no effect.
     Aborted,
     /// The outcome is unknown.
     Unknown,
@@ -32,13 +34,13 @@ pub enum Ending {
 pub struct Observed<O> {
     /// The client.
     pub process: u32,
-    /// The line that invoked it.
+    /// The line number of the invocation.
     pub line: u32,
-    /// When it was invoked.
+    /// The time of the invocation.
     pub invoked: u64,
-    /// How it ended.
+    /// The outcome of the transaction.
     pub ending: Ending,
-    /// What it did, in its order.
+    /// The operations of the transaction, in order.
     pub operations: Vec<O>,
 }
 
@@ -56,7 +58,7 @@ pub enum ListOperation {
     Read {
         /// The list.
         key: Token,
-        /// What was read. Means nothing unless the transaction committed.
+        /// The list that was read. Meaningless unless the transaction committed.
         seen: Vec<Token>,
     },
 }
@@ -69,36 +71,37 @@ pub enum ListOperation {
 pub struct Ambiguous {
     /// The line of the second transaction.
     pub line: u32,
-    /// The line of the first.
+    /// The line of the first transaction.
     pub first: u32,
     /// The key.
     pub key: Token,
-    /// The value; nothing for a removal, or where values are not reported.
+    /// The value. `None` for a removal, or if the history does not report values.
     pub value: Option<Token>,
 }
 
-/// Versions instead of values.
+/// A history in which the values have been replaced by inferred versions.
 #[derive(Clone, Debug)]
 pub struct Inferred {
-    /// The transactions, each at its position in the input; those that were aborted, or that
-    /// were never observed, without accesses. The synthetic `Transactions::markers` follow them.
+    /// The transactions, each at its position in the input. Aborted transactions have no accesses,
+    /// and neither do those of unknown outcome that were never observed. The synthetic
+    /// `Transactions::markers` follow at the end.
     pub transactions: Transactions,
-    /// What is wrong already.
+    /// The anomalies that were found during inference.
     pub anomalies: Vec<Anomaly>,
     /// The keys by their numbers.
     pub keys: Vec<Token>,
-    /// For lists: the longest one read of each key.
+    /// The longest list that was read from each key. Empty unless the keys hold lists.
     pub longest: Vec<Vec<Token>>,
 }
 
-/// At most so many anomalies are listed; each proves the verdict alone.
+/// The maximum number of anomalies that are listed. Any one of them is enough to prove the verdict.
 const LISTED_MAX: usize = 16;
 
 /// The transaction that appended an element.
 #[derive(Clone, Copy, Debug)]
 struct Append {
     transaction: u32,
-    /// Its rank in the longest list, from 1; 0 if it was never read.
+    /// The element's position in the longest list, counted from 1, or 0 if it was never read.
     version: u64,
 }
 
@@ -112,13 +115,13 @@ struct Inference<'a> {
     anomalies: Vec<Anomaly>,
 }
 
-/// Tells versions from lists.
+/// Infers the versions from the lists that were read.
 ///
 /// # Errors
-/// When one value is appended twice to a list.
+/// Fails if the same value is appended to a list twice.
 ///
 /// # Panics
-/// Beyond 2^32 transactions.
+/// Panics if there are more than 2^32 transactions.
 pub fn infer(input: &[Observed<ListOperation>]) -> Result<Inferred, Ambiguous> {
     let mut inference = Inference {
         input,
@@ -145,11 +148,12 @@ fn number(at: usize) -> u32 {
 /// What a transaction did with a key so far.
 #[derive(Default)]
 struct Own<'a> {
-    /// What was there before, if it was read.
+    /// The content of the list before the transaction's own appends, if the transaction has read
+    /// it.
     base: Option<&'a [Token]>,
-    /// What it appended.
+    /// The values that the transaction has appended.
     appended: Vec<Token>,
-    /// The rank of its first append that was read.
+    /// The rank, within the transaction, of its first append that some read saw.
     first: Option<usize>,
 }
 
@@ -185,7 +189,7 @@ impl Inference<'_> {
         found
     }
 
-    /// All appends, and the longest read of each key.
+    /// Collects all appends, and the longest read of each key.
     fn collect(&mut self) -> Result<(), Ambiguous> {
         for (at, observed) in self.input.iter().enumerate() {
             let transaction = number(at);
@@ -243,7 +247,7 @@ impl Inference<'_> {
         }
     }
 
-    /// Every read is a prefix of the longest one.
+    /// Checks that every read is a prefix of its key's longest read.
     fn compare(&mut self) {
         let input = self.input;
         for (at, observed) in input.iter().enumerate() {
@@ -262,7 +266,8 @@ impl Inference<'_> {
         }
     }
 
-    /// Reads and ranked appends as accesses; a transaction that contradicts itself is reported.
+    /// Converts the reads, and the appends that have a version, to accesses. Reports any
+    /// transaction that contradicts itself.
     fn accesses(&mut self) -> Collected {
         let input = self.input;
         let mut seen_by_someone = vec![false; input.len()];
@@ -286,7 +291,7 @@ impl Inference<'_> {
     fn of_one(&mut self, at: u32) -> Vec<Access> {
         let observed = &self.input[at as usize];
         let committed = matches!(observed.ending, Ending::Committed(_));
-        // Each with its rank in the transaction.
+        // Each access is paired with its rank within the transaction, for sorting.
         let mut accesses: Vec<(usize, Access)> = Vec::with_capacity(observed.operations.len());
         let mut own: HashMap<u32, Own<'_>> = HashMap::new();
         for (at_operation, operation) in observed.operations.iter().enumerate() {
@@ -312,7 +317,8 @@ impl Inference<'_> {
                         Some(before) if known.is_none_or(|known| known == before) => {
                             if known.is_none() {
                                 let version = before.len() as u64;
-                                // What it appended itself before stands behind what it read.
+                                // The version that was read precedes the transaction's own appends,
+                                // so rank the read before them.
                                 let rank = first.map_or(rank, |first| first - 1);
                                 let read = Access { version, key, action: Action::Read };
                                 accesses.push((rank, read));
@@ -328,7 +334,8 @@ impl Inference<'_> {
         accesses.into_iter().map(|(_, access)| access).collect()
     }
 
-    /// Which transactions read or wrote the end of the longest list, of the keys of `unread`.
+    /// For the keys in `unread`, finds the transactions that read or wrote the last version of the
+    /// longest list.
     fn at_the_ends(
         &self,
         unread: &[(u32, u32)],
@@ -367,7 +374,8 @@ impl Inference<'_> {
             let mut writers: Vec<u32> = writers.iter().map(|(_, writer)| *writer).collect();
             let touched_last =
                 |writer: &u32, action: Action| ends.contains(&(*writer, key, action));
-            // The writer of the list's end continues it; otherwise its reader writes the next version.
+            // The next version belongs to the transaction that wrote the end of the list, or else
+            // to a transaction that read the whole list.
             let own_end = writers.iter().position(|it| touched_last(it, Action::Write));
             let readers: Vec<usize> =
                 (0..writers.len()).filter(|at| touched_last(&writers[*at], Action::Read)).collect();

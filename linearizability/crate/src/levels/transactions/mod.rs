@@ -1,4 +1,5 @@
-//! Transactions over many keys: serializable and strict serializable, by the order of versions.
+//! Checks serializability and strict serializability of multi-key transactions, using the known
+//! order of each key's versions.
 //!
 //! Sources: Adya, "Weak consistency: a generalized theory and optimistic implementations for
 //! distributed transactions" (1999), chapter 4 (dependencies and phenomena); Kingsbury and Alvaro,
@@ -8,9 +9,10 @@
 //! problem, without versions, is hard.
 //!
 //! # What is decided, and why that is exact
-//! Every write installs a *version* of its key, and the order of a key's versions is known: they
-//! carry numbers ([`Transactions`], [`read_write`]), or the values read are lists that show it
-//! ([`list_append`]). A transaction comes before another if
+//! Every write installs a *version* of its key, and the order of a key's versions is known. Either
+//! the versions carry numbers ([`Transactions`], [`read_write`]), or the values are lists whose
+//! content shows the order ([`list_append`]). One transaction must come before another in these
+//! cases:
 //!
 //! | edge | because the first | and the second |
 //! |---|---|---|
@@ -19,18 +21,21 @@
 //! | `rw` | read a version | installed the next one |
 //! | real time | returned | was invoked strictly later (strict serializability only) |
 //!
-//! A serial order that explains all reads contains every edge, so a cycle is a violation. And if
-//! there is no cycle, any topological order explains all reads: between the installer of a version
-//! and the installer of the next one stand exactly the readers of that version. So the check is
-//! complete as well, in time linear in the history (plus sorting): the order is found by
-//! executing transactions as soon as all before them are, edges are never stored, and real time
-//! costs a look at the earliest return of those that wait.
+//! A serial order that explains all reads must respect every edge, so a cycle is a violation.
+//! Conversely, if there is no cycle, any topological order explains all reads, because the readers
+//! of a version come after its installer and before the installer of the next version. The check is
+//! therefore both sound and complete.
 //!
-//! Transactions of unknown outcome count only if a read saw a version that they installed: one
-//! that was never observed can be taken out of any serial order. What they read is not known.
+//! It takes linear time, apart from sorting. The order is found by executing each transaction as
+//! soon as all its predecessors have been executed. Edges are never stored, and real time only
+//! requires a comparison with the earliest return among the waiting transactions.
 //!
-//! What is wrong besides cycles (a read of an unwritten value, of an aborted or an intermediate
-//! version, a transaction that contradicts itself) is reported first; see [`AnomalyClass`].
+//! A transaction of unknown outcome counts only if a read saw a version that it installed. If it
+//! was never observed, it can be removed from any serial order. The results of its own reads are
+//! not known.
+//!
+//! Anomalies other than cycles are reported first: a read of an unwritten value, a read of an
+//! aborted or intermediate version, or a transaction that contradicts itself. See [`AnomalyClass`].
 
 pub mod anomaly;
 pub mod judgement;
@@ -58,20 +63,20 @@ pub const UNPLACED: u64 = u64::MAX;
 /// Marks a transaction that never returned, in [`Transaction::returned`].
 pub const NEVER: u64 = u64::MAX;
 
-/// What an access did.
+/// The kind of an access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// It read a version.
+    /// The transaction read a version.
     Read,
-    /// It installed a version.
+    /// The transaction installed a version.
     Write,
 }
 
 /// One access of a transaction to one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// The number of the version, greater for later ones of the same key; 0 is the state before
-    /// the first write. Only order counts, gaps mean nothing.
+    /// The number of the version. Later versions of a key have greater numbers, and 0 is the state
+    /// before the first write. The numbers may have gaps.
     pub version: u64,
     /// The key, numbered from 0.
     pub key: u32,
@@ -82,29 +87,31 @@ pub struct Access {
 /// One transaction that took effect, or may have ([`Transactions::push`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// When it was invoked.
+    /// The time of the invocation.
     pub invoked: u64,
-    /// When it returned; [`NEVER`] if its outcome is unknown.
+    /// The time of the return, or [`NEVER`] if the outcome is unknown.
     pub returned: u64,
     /// The client.
     pub process: u32,
-    /// The line of its input that invoked it, or a position.
+    /// The line number of the invocation in the input, or a position.
     pub line: u32,
-    /// Where its accesses end; they begin where those of the one before end.
+    /// The end of this transaction's range in the list of accesses. The range begins where that of
+    /// the previous transaction ends.
     end: u32,
 }
 
-/// A history of transactions with known versions: 32 bytes for each, and 16 for each access.
+/// A history of transactions with known versions. It takes 32 bytes for each transaction and 16 for
+/// each access.
 #[derive(Clone, Debug, Default)]
 pub struct Transactions {
     list: Vec<Transaction>,
     accesses: Vec<Access>,
-    /// How many at the end are markers.
+    /// The number of synthetic marker transactions at the end of `list`.
     markers: usize,
 }
 
 impl Transactions {
-    /// Room for that many.
+    /// Creates an empty history with capacity for the given numbers of transactions and accesses.
     #[must_use]
     pub fn with_capacity(transactions: usize, accesses: usize) -> Self {
         Self {
@@ -116,11 +123,11 @@ impl Transactions {
 
     /// Adds a transaction that took effect, with its accesses in their order.
     ///
-    /// `returned` is [`NEVER`] for one of unknown outcome whose effect was seen. One whose effect
-    /// was never observed, and one that was aborted, does not belong here.
+    /// `returned` is [`NEVER`] for a transaction of unknown outcome whose effect was observed. Do
+    /// not add aborted transactions, or those of unknown outcome whose effect was never observed.
     ///
     /// # Panics
-    /// Beyond 2^32 accesses.
+    /// Panics if there are more than 2^32 accesses.
     pub fn push(
         &mut self,
         (process, line): (u32, u32),
@@ -138,25 +145,25 @@ impl Transactions {
         self.markers += 1;
     }
 
-    /// Whether the transaction at that position is one of our own; see [`list_append`].
+    /// Returns whether the transaction at position `at` is a synthetic marker. See [`list_append`].
     #[must_use]
     pub fn is_marker(&self, at: u32) -> bool {
         at as usize >= self.list.len() - self.markers
     }
 
-    /// How many there are.
+    /// Returns the number of transactions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no transactions.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty()
     }
 
-    /// All, in the order they were added.
+    /// Returns all transactions, in the order in which they were added.
     #[must_use]
     pub fn list(&self) -> &[Transaction] {
         &self.list
@@ -179,27 +186,29 @@ impl Transactions {
     }
 }
 
-/// What a serial order must respect besides the answers.
+/// Whether a serial order must respect real time, in addition to explaining the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RealTime {
-    /// Nothing: serializability.
+    /// Real time is ignored (serializability).
     Ignored,
-    /// What returned strictly before another was invoked comes first: strict serializability.
+    /// A transaction that returned strictly before another was invoked must come first (strict
+    /// serializability).
     Respected,
 }
 
-/// What became known.
+/// The result of a serializability check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is a serial order: positions of the transactions, replayed.
+    /// A serial order exists. Holds the positions of the transactions in that order, which has been
+    /// verified by replaying it.
     Legal(Vec<u32>),
-    /// There is none. The worst anomaly stands first.
+    /// No serial order exists. The most severe anomaly is listed first.
     Illegal(Vec<Anomaly>),
-    /// A write's version is not known and matters.
+    /// The verdict depends on a write whose version is unknown.
     Undecided {
-        /// The position of the transaction that wrote it.
+        /// The position of the transaction that made the write.
         transaction: u32,
-        /// Its key.
+        /// The key of the write.
         key: u32,
     },
 }
@@ -207,7 +216,7 @@ pub enum Verdict {
 /// Decides whether there is a serial order of `transactions` that explains all reads.
 ///
 /// # Panics
-/// When the order found does not replay. That is a bug of this crate.
+/// Panics if the order that was found does not replay, which indicates a bug in this crate.
 #[must_use]
 pub fn check(transactions: &Transactions, real_time: RealTime) -> Verdict {
     check_within(transactions, real_time, &ResourceLimits::ENDLESS).expect("it had all the time")
@@ -216,10 +225,10 @@ pub fn check(transactions: &Transactions, real_time: RealTime) -> Verdict {
 /// Like [`check`], within resource limits.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the resource that ran out.
 ///
 /// # Panics
-/// When the order found does not replay. That is a bug of this crate.
+/// Panics if the order that was found does not replay, which indicates a bug in this crate.
 pub fn check_within(
     transactions: &Transactions,
     real_time: RealTime,
@@ -245,7 +254,8 @@ pub fn check_within(
             Verdict::Legal(order)
         }
         Err(error) => {
-            // Only a write that could not be placed can hide a read's version.
+            // The replay can fail only if a write of unknown version overwrote a version that a
+            // later read needs.
             let unplaced = first_unplaced(transactions);
             let (transaction, key) =
                 unplaced.unwrap_or_else(|| panic!("the serial order does not replay: {error}"));
@@ -257,7 +267,7 @@ pub fn check_within(
 /// Checks transactions whose versions were inferred from values: see [`list_append::infer`] and [`read_write::infer`].
 ///
 /// # Panics
-/// As [`check`].
+/// Panics in the same case as [`check`].
 #[must_use]
 pub fn check_inferred(inferred: &Inferred, real_time: RealTime) -> Verdict {
     check_inferred_within(inferred, real_time, &ResourceLimits::ENDLESS)
@@ -267,7 +277,7 @@ pub fn check_inferred(inferred: &Inferred, real_time: RealTime) -> Verdict {
 /// Like [`check_inferred`], within resource limits.
 ///
 /// # Errors
-/// What ran out.
+/// Returns the resource that ran out.
 pub fn check_inferred_within(
     inferred: &Inferred,
     real_time: RealTime,

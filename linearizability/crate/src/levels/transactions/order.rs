@@ -1,17 +1,21 @@
-//! A serial order, by executing each transaction as soon as everything that must come before it
-//! has been executed (Kahn 1962, "Topological sorting of large networks").
+//! Finds a serial order by executing each transaction as soon as all its predecessors have been
+//! executed (Kahn 1962, "Topological sorting of large networks").
 //!
-//! What must come before is never stored as edges. A read waits for its version to be *installed*;
-//! a write waits for the version before to be *done with*: installed, and all its readers executed.
-//! Transactions are looked at in the order of their invocation, in which most can be executed at
-//! once. One that cannot stands at the version that it waits for, and goes on from there when
-//! something happens to it. So each access is looked at a few times, and each time at one place in
-//! memory, which is what the time goes to.
+//! The dependencies are never stored as edges. A read waits until its version is *installed*. A
+//! write waits until the previous version is installed and all its readers have been executed.
 //!
-//! Real time needs nothing but the earliest return among those that wait: a transaction later in
-//! the order of invocation has not returned before this one was invoked.
+//! Transactions are visited in the order of their invocation, in which most can be executed
+//! immediately. A blocked transaction joins the wait list of the version that blocks it, and
+//! resumes at the same access when that version changes. Each access is therefore examined only a
+//! few times, and each time touches one memory location. Those memory accesses dominate the running
+//! time.
 //!
-//! The same backwards ([`Way::Backward`]) takes away what has no successor left.
+//! To respect real time, it is enough to know the earliest return among the waiting transactions. A
+//! transaction that has not been visited yet was invoked later than the current one, so it cannot
+//! precede the current one.
+//!
+//! Run in reverse ([`Way::Backward`]), the same algorithm removes the transactions that have no
+//! remaining successor.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -21,12 +25,12 @@ use super::{Action, NEVER, RealTime, Transactions};
 use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
-/// In which direction transactions are taken.
+/// The direction in which transactions are processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
-    /// What comes before a transaction goes first.
+    /// A transaction is processed after its predecessors.
     Forward,
-    /// What comes after it goes first.
+    /// A transaction is processed after its successors.
     Backward,
 }
 
@@ -40,7 +44,7 @@ impl Way {
         }
     }
 
-    /// When it ends.
+    /// Returns the time at which the transaction ends, seen in this direction.
     fn ends(self, transactions: &Transactions, at: u32) -> u64 {
         let transaction = &transactions.list()[at as usize];
         match self {
@@ -50,27 +54,29 @@ impl Way {
     }
 }
 
-/// Takes transactions, one after the other, in one direction.
+/// The state of one pass that executes transactions in one direction.
 struct Execution<'a> {
     transactions: &'a Transactions,
     versions: &'a mut Versions,
     way: Way,
     done: Vec<bool>,
-    /// For one that waits, the next one at the same version.
+    /// For each waiting transaction, the next transaction in the same version's wait list.
     neighbour: Vec<u32>,
-    /// For one that waits, how many of its accesses wait no more.
+    /// For each waiting transaction, the number of its accesses that are known not to be blocked.
     ready: Vec<u32>,
-    /// Those at whose version something happened.
+    /// The transactions that were woken and must be examined again.
     woken: Vec<u32>,
-    /// When those that waited end; some of them are done.
+    /// The end times of the transactions that have had to wait. Entries of finished transactions
+    /// are removed lazily.
     ends: BinaryHeap<Reverse<(u64, u32)>>,
-    /// Those that are done, in their order.
+    /// The executed transactions, in order.
     order: Vec<u32>,
 }
 
-/// Takes the transactions that are not `done` in that direction, until no other can be taken.
+/// Executes the transactions that are not yet `done` in the given direction, until all remaining
+/// ones are blocked.
 ///
-/// Returns them in order, and what is done then.
+/// Returns the executed transactions in order, and the updated `done` flags.
 pub(super) fn take(
     transactions: &Transactions,
     versions: &mut Versions,
@@ -113,7 +119,8 @@ pub(super) fn take(
     Ok((execution.order, execution.done))
 }
 
-/// Those that are not done, the first to begin first: then few have to wait.
+/// Returns the transactions that are not done, sorted by the time at which they begin. In this
+/// order, few of them have to wait.
 fn arrivals(transactions: &Transactions, way: Way, done: &[bool]) -> Vec<u32> {
     let open = |at: &u32| !done[*at as usize];
     let mut arrivals: Vec<u32> = (0..number(transactions.len())).filter(open).collect();
@@ -125,7 +132,7 @@ fn arrivals(transactions: &Transactions, way: Way, done: &[bool]) -> Vec<u32> {
 }
 
 impl Execution<'_> {
-    /// The earliest end among those that wait.
+    /// Returns the earliest end time among the waiting transactions.
     fn horizon(&mut self) -> u64 {
         while let Some(Reverse((end, at))) = self.ends.peek() {
             if !self.done[*at as usize] {
@@ -136,7 +143,8 @@ impl Execution<'_> {
         NEVER
     }
 
-    /// Takes the transaction if none of its accesses has to wait, from that one on.
+    /// Examines a transaction's accesses, starting at index `ready`. Executes the transaction if
+    /// none is blocked, and otherwise makes it wait.
     fn advance(&mut self, at: u32, ready: u32) {
         let range = self.transactions.range(at as usize);
         let rest = range.start + ready as usize..range.end;
@@ -149,7 +157,7 @@ impl Execution<'_> {
         self.take(at);
     }
 
-    /// The version to which something must happen before that access.
+    /// Returns the version that the access at `position` must wait for, if any.
     fn obstacle(&self, owner: u32, position: usize) -> Option<u32> {
         let place = self.versions.place[position];
         if place == INNER {

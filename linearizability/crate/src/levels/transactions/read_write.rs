@@ -1,10 +1,13 @@
-//! Reads and writes whose answers carry version numbers, with or without values.
+//! Infers versions for reads and writes whose results carry version numbers, with or without
+//! values.
 //!
-//! A write that returned tells its version, a read the version that it saw. The write of a
-//! transaction of unknown outcome has none; if its value was seen with a version that no other transaction
-//! wrote, that is its version. An unobserved write of such a transaction, while another write of it was
-//! seen, stands somewhere unknown: then only a serial order that also replays with it is *legal*,
-//! see [`Verdict::Undecided`](super::Verdict::Undecided).
+//! A completed write reports its version, and a read reports the version that it saw. A write in a
+//! transaction of unknown outcome reports no version. If a read saw that write's value with a
+//! version that no other transaction wrote, the write gets that version.
+//!
+//! If one write of such a transaction was observed and another was not, the position of the
+//! unobserved write is unknown. The history is then *legal* only if the serial order also replays
+//! with that write included. See [`Verdict::Undecided`](super::Verdict::Undecided).
 
 use std::collections::HashMap;
 
@@ -20,7 +23,7 @@ pub enum VersionedOperation {
     Write {
         /// The key.
         key: Token,
-        /// The value; nothing if it was deleted, or if the history tells no values.
+        /// The value. `None` if the key was deleted, or if the history does not report values.
         value: Option<Token>,
         /// The version, if the system reported it.
         version: Option<u64>,
@@ -29,14 +32,14 @@ pub enum VersionedOperation {
     Read {
         /// The key.
         key: Token,
-        /// What was read. Means nothing unless the transaction committed.
+        /// The value that was read. Meaningless unless the transaction committed.
         value: Option<Token>,
-        /// Its version; 0 for the state before the first write.
+        /// The version that was read. 0 is the state before the first write.
         version: u64,
     },
 }
 
-/// At most so many anomalies are listed; each proves the verdict alone.
+/// The maximum number of anomalies that are listed. Any one of them is enough to prove the verdict.
 const LISTED_MAX: usize = 16;
 
 /// The writer of a value whose version is unknown.
@@ -44,7 +47,7 @@ const LISTED_MAX: usize = 16;
 struct Candidate {
     transaction: u32,
     aborted: bool,
-    /// Another one wrote the same value.
+    /// Another transaction that wrote the same value, if there is one.
     other: Option<u32>,
 }
 
@@ -58,17 +61,18 @@ struct Inference {
     /// Inferred versions of writes, by transaction, key and value.
     resolved: HashMap<(u32, u32, Option<Token>), u64>,
     anomalies: Vec<Anomaly>,
-    /// Whether the history tells values at all.
+    /// Whether the history reports any values.
     values: bool,
 }
 
-/// Gives every write its version.
+/// Infers the version of every write.
 ///
 /// # Errors
-/// If an unreported version could be that of two writes of one value.
+/// Fails if a version that no write reported could belong to either of two writes of the same
+/// value.
 ///
 /// # Panics
-/// Beyond 2^32 transactions.
+/// Panics if there are more than 2^32 transactions.
 pub fn infer(input: &[Observed<VersionedOperation>]) -> Result<Inferred, Ambiguous> {
     let mut inference = Inference::default();
     inference.collect(input);
@@ -142,7 +146,7 @@ impl Inference {
         }
     }
 
-    /// Finds the writers of what a committed transaction read.
+    /// Finds the writers of the versions that a committed transaction read.
     fn resolve(
         &mut self,
         reader: u32,
@@ -177,7 +181,8 @@ impl Inference {
         Ok(())
     }
 
-    /// Every version has one value, if the history tells values.
+    /// Checks that each read returned the value that belongs to its version, if the history reports
+    /// values.
     fn compare(&mut self, reader: u32, observed: &Observed<VersionedOperation>) {
         for operation in &observed.operations {
             let VersionedOperation::Read { key, value, version } = *operation else { continue };

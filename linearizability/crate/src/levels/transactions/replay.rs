@@ -1,29 +1,31 @@
-//! Replays a serial order: the evidence for *legal*, checked by code that shares nothing with what
-//! found it. Executes the transactions one after the other on a table of current versions.
+//! Verifies a legal verdict by replaying its serial order. Executes the transactions one after
+//! another on a table of current versions, and shares no code with the algorithm that found the
+//! order.
 
 use super::{Action, NEVER, RealTime, Transactions, UNPLACED};
 
-/// Why an order is no serial order of a history.
+/// The reason why an order is not a valid serial order of a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// Not each transaction stands in the order exactly once.
+    /// The order does not contain every transaction exactly once.
     #[error("{found} transactions in the order, {expected} in the history, or one of them twice")]
     NotAll {
-        /// How many stand in the order.
+        /// The number of transactions in the order.
         found: usize,
-        /// How many there are.
+        /// The number of transactions in the history.
         expected: usize,
     },
     /// Real time is violated.
     #[error("transaction {later} returned before transaction {earlier} was invoked")]
     Disorder {
-        /// The position of the one that stands first.
+        /// The position of the transaction that comes first in the order.
         earlier: u32,
-        /// The position of the one that stands behind it.
+        /// The position of the transaction that comes later in the order.
         later: u32,
     },
-    /// A read sees another version, or a write does not come after all earlier versions.
+    /// A read saw a version other than the current one, or a write's version is not greater than
+    /// all earlier versions.
     #[error("transaction {transaction} contradicts the versions of key {key} at its place")]
     Contradiction {
         /// The position of the transaction.
@@ -36,7 +38,7 @@ pub enum ReplayError {
 /// Checks that `order` is a serial order of `transactions`.
 ///
 /// # Errors
-/// Names the first rule that it breaks.
+/// Returns the first rule that the order breaks.
 pub fn replay(
     transactions: &Transactions,
     order: &[u32],
@@ -46,8 +48,9 @@ pub fn replay(
     let not_all = ReplayError::NotAll { found: order.len(), expected: all };
     let mut executed = vec![false; all];
     let keys = transactions.accesses.iter().map(|it| it.key as usize + 1).max().unwrap_or(0);
-    // The current version of each key, and the greatest so far: a write of unknown version hides
-    // the current one, and does not change which ones may follow.
+    // The current version of each key, and the greatest version so far. They differ after a write
+    // of unknown version, which replaces the current version but does not restrict the versions
+    // that may follow.
     let mut current = vec![0_u64; keys];
     let mut greatest = vec![0_u64; keys];
     let mut last_invoked: Option<u32> = None;

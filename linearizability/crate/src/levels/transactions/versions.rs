@@ -5,20 +5,22 @@ use std::collections::HashMap;
 use super::anomaly::{Anomaly, AnomalyClass, Dependency, Reason};
 use super::{Access, Action, Transactions, UNPLACED};
 
-/// The installer of a version that no transaction installed: the state before all.
+/// The installer of a key's initial version, which no transaction wrote.
 pub(super) const NO_TRANSACTION: u32 = u32::MAX;
 
-/// The place of an access that depends on no other transaction: a read of what the transaction itself saw or
-/// wrote before, or a write without a known version.
+/// The `place` of an access that depends on no other transaction. This is a read of a version that
+/// the same transaction read or wrote earlier, or a write whose version is unknown.
 pub(super) const INNER: u32 = u32::MAX;
 
-/// Up to so many accesses a look back is quicker than a table.
+/// In a transaction with at most this many accesses, scanning the earlier accesses is faster than
+/// using a hash table.
 const LOOK_BACK_MAX: usize = 24;
 
-/// At most so many anomalies of this kind are listed; each proves the verdict alone.
+/// The maximum number of anomalies that are listed. Any one of them is enough to prove the verdict.
 const LISTED_MAX: usize = 16;
 
-/// So many transactions have their versions fetched together; those fit into the nearest cache.
+/// The number of transactions whose versions are prefetched together. That many fit in the
+/// first-level cache.
 pub(super) const FETCHED: usize = 32;
 
 /// One version of one key.
@@ -26,10 +28,11 @@ pub(super) const FETCHED: usize = 32;
 pub(super) struct Version {
     /// The transaction that installed it, or [`NO_TRANSACTION`].
     pub(super) installer: u32,
-    /// How many transactions not yet done read it from another one. The installer of the
-    /// next version does not count.
+    /// The number of other transactions that read this version and have not been executed yet. The
+    /// installer of the next version is not counted.
     pub(super) readers: u32,
-    /// The last of the transactions that wait for it, or [`NO_TRANSACTION`].
+    /// The head of this version's wait list (the transaction that was added last), or
+    /// [`NO_TRANSACTION`].
     pub(super) waiting: u32,
 }
 
@@ -37,16 +40,17 @@ impl Version {
     const NONE: Self = Self { installer: NO_TRANSACTION, readers: 0, waiting: NO_TRANSACTION };
 }
 
-/// All versions of all keys, a key's together and in order, the state before all first.
+/// All versions of all keys. The versions of each key are contiguous and in order, starting with
+/// its initial version.
 #[derive(Debug)]
 pub(super) struct Versions {
-    /// Where each key's versions begin; one more for the end.
+    /// The position at which each key's versions begin, followed by the total number of versions.
     starts: Vec<u32>,
-    /// The number of each version; empty if those of each key have no gaps.
+    /// The number of each version. Empty if every key's versions are numbered consecutively.
     numbers: Vec<u64>,
-    /// What is known of each.
+    /// The installer, the reader count and the wait list of each version.
     pub(super) list: Vec<Version>,
-    /// For each access of the history its version's position here, or [`INNER`].
+    /// For each access of the history, the position of its version in `list`, or [`INNER`].
     pub(super) place: Vec<u32>,
 }
 
@@ -54,7 +58,7 @@ impl Versions {
     /// Finds the installer and the readers of each version.
     ///
     /// # Errors
-    /// What is wrong already without looking at cycles.
+    /// Returns the anomalies that can be detected without looking for cycles.
     pub(super) fn of(transactions: &Transactions) -> Result<Self, Vec<Anomaly>> {
         let (starts, all_placed) = starts(transactions);
         let mut anomalies = Vec::new();
@@ -78,14 +82,15 @@ impl Versions {
         self.numbers.get(version as usize).copied().unwrap_or_else(counted)
     }
 
-    /// The installer of the version after that one, if it is another transaction than `except`.
+    /// Returns the installer of the version that follows `version`, unless that installer is
+    /// `except`.
     pub(super) fn next_installer(&self, version: u32, except: u32) -> Option<u32> {
         let installer = self.list.get(version as usize + 1)?.installer;
         (installer != NO_TRANSACTION && installer != except).then_some(installer)
     }
 
-    /// Brings versions into the cache. Histories are long and their keys many, so that nearly each
-    /// look at a version waits for memory; for many at once it does so only once.
+    /// Prefetches versions into the cache. Histories are long and have many keys, so nearly every
+    /// access to a version is a cache miss. Loading many versions at once overlaps those misses.
     pub(super) fn fetch(&self, places: &[u32]) {
         fetch(&self.list, places.iter().map(|place| *place as usize));
     }
@@ -109,8 +114,9 @@ impl Versions {
     /// Finds the version of each access, and counts its readers; reports reads of unwritten values,
     /// and transactions that do not see what they saw or wrote themselves.
     ///
-    /// Without `numbers` it takes the writes of a key to be numbered 1, 2, 3, finds the installers on
-    /// its way, and gives up with `false` where that is not so.
+    /// If `numbers` is empty, assumes that the writes of each key are numbered 1, 2, 3 and so on,
+    /// and records the installers as it goes. Returns `false` if that assumption turns out to be
+    /// wrong.
     fn place_accesses(
         &mut self,
         transactions: &Transactions,
@@ -174,8 +180,9 @@ impl Versions {
         true
     }
 
-    /// Whether a transaction may do that after what it did with the same key before: it must see again
-    /// what it saw or wrote, and write what comes after that.
+    /// Returns whether an access is consistent with the transaction's earlier accesses to the same
+    /// key. A read must see the version that the transaction last read or wrote, and a write must
+    /// install a later version.
     fn follows(
         &mut self,
         accesses: &[Access],
@@ -194,7 +201,8 @@ impl Versions {
         known == UNPLACED || known < access.version
     }
 
-    /// Fetches the versions of the next transactions, from that one on, if their numbers count up.
+    /// Prefetches the versions of the next batch of transactions, starting at `from`. Used when the
+    /// versions are numbered consecutively.
     fn fetch_next(&self, transactions: &Transactions, from: usize) {
         let last = transactions.len().min(from + FETCHED) - 1;
         let accesses = transactions.range(from).start..transactions.range(last).end;
@@ -215,7 +223,7 @@ impl Versions {
             }
         }
         for bounds in self.starts.windows(2) {
-            // The state before all stays in front, also of a write that claims its number.
+            // The initial version stays first, even if a write also claims version 0.
             pairs[bounds[0] as usize + 1..bounds[1] as usize].sort_unstable();
         }
         let version = |pair: &(u64, u32)| Version { installer: pair.1, ..Version::NONE };
@@ -223,8 +231,8 @@ impl Versions {
         self.numbers = pairs.iter().map(|(number, _)| *number).collect();
     }
 
-    /// Versions that were installed twice. If both installers had read the version before, one of the
-    /// two updates is lost.
+    /// Reports the versions that were installed twice. If both installers had read the same earlier
+    /// version, the anomaly is a lost update.
     fn duplicates(&self, transactions: &Transactions) -> Vec<Anomaly> {
         let (numbers, list) = (&self.numbers, &self.list);
         let mut anomalies = Vec::new();
@@ -256,7 +264,7 @@ impl Versions {
         anomalies
     }
 
-    /// Reports reads of a version that its own transaction overwrote.
+    /// Reports reads of a version that the installing transaction later overwrote.
     fn intermediate_reads(&self, transactions: &Transactions, anomalies: &mut Vec<Anomaly>) {
         let overwritten = |pair: &[Version]| {
             pair[0].readers > 0
@@ -307,8 +315,8 @@ fn is_placed_write(access: &Access) -> bool {
     access.action == Action::Write && access.version != UNPLACED
 }
 
-/// Where the versions of each key begin, with room for the state before all, and where they end;
-/// and whether the version of each write is known.
+/// Returns the position at which each key's versions begin, including a slot for the initial
+/// version, followed by the end position. Also returns whether the version of every write is known.
 fn starts(transactions: &Transactions) -> (Vec<u32>, bool) {
     let keys = transactions.accesses.iter().map(|it| it.key + 1).max().unwrap_or(0) as usize;
     let mut starts = vec![0_u32; keys + 1];
@@ -343,7 +351,8 @@ fn report(anomalies: &mut Vec<Anomaly>, class: AnomalyClass, evidence: Vec<Depen
     }
 }
 
-/// Positions fit in 32 bits because the ends of accesses do.
+/// Converts a position to `u32`. It always fits, because the number of accesses is limited to 32
+/// bits.
 pub(super) fn number(at: usize) -> u32 {
     u32::try_from(at).expect("no more than 2^32 accesses")
 }

@@ -1,4 +1,5 @@
-//! Isolation levels that have no check of their own, and are decided by stronger and weaker ones.
+//! Decides isolation levels that have no check of their own, by checking stronger and weaker
+//! levels.
 
 use lincheck::levels::isolation::Anomaly;
 

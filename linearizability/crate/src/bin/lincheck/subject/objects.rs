@@ -1,4 +1,4 @@
-//! Models that are judged by a search for an order, other than registers.
+//! Checks the models, other than registers, that are decided by searching for a legal order.
 
 use std::collections::BTreeSet;
 
@@ -26,10 +26,10 @@ use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Placed, Refusal};
 use crate::assumptions::Release;
 use crate::names::LevelName;
 
-/// What a check under another assumption may cost.
+/// The step limit of an additional check under a different assumption.
 const ALTERNATIVE_STEPS: u64 = 1 << 22;
 
-/// The same operations with other actions.
+/// Copies a history, and converts the action of each operation with `action`.
 pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> Vec<Operation<B>> {
     let convert = |it: &Operation<A>| {
         let &Operation { process, invoked, returned, index, .. } = it;
@@ -39,7 +39,7 @@ pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> V
 }
 
 impl Asked<'_> {
-    /// Linearizable or sequential.
+    /// Checks a history for linearizability or sequential consistency, depending on the level.
     pub(super) fn object<M: Model>(
         &self,
         document: &Document<M::Action>,
@@ -49,7 +49,7 @@ impl Asked<'_> {
     where
         M::Action: Perform,
     {
-        // What the history itself takes is gone already, and so is the time for reading it.
+        // The search gets only the memory and the time that are left after reading the history.
         let (time, memory) = (self.limits.left(), self.limits.bytes_left());
         let budget = Budget { time, memory, ..self.question.budget };
         if self.level == LevelName::Sequential {
@@ -67,7 +67,9 @@ impl Asked<'_> {
         let Some(ties) = ties else {
             return self.with_orders(judgement, document, model, formatter);
         };
-        // This search has no fast path. Unless the times must decide, the lines can still settle it.
+        // The search that enforces each client's own order has no fast path. It gets the full
+        // budget only if it is the last resort. Otherwise it gets a small one, because a check in
+        // line order can still settle the verdict.
         let is_last = self.order().is_some() || self.survey.must_sort.get();
         let budget = if is_last {
             Budget { time: self.limits.left(), ..budget }
@@ -93,7 +95,7 @@ impl Asked<'_> {
         answer
     }
 
-    /// The answer, with the orders that its page or its evidence shows.
+    /// Creates the answer, including the orders that are shown on its page or as its evidence.
     fn with_orders<M: Model>(
         &self,
         judgement: Judgement,
@@ -124,8 +126,8 @@ impl Asked<'_> {
         answer
     }
 
-    /// Whether a history has the level, linearizable or sequential, under another assumption, if that is
-    /// quickly known.
+    /// Returns whether a short check shows that a history satisfies the level (linearizable or
+    /// sequential) under an alternative `model`.
     pub(super) fn holds_otherwise<M: Model>(
         &self,
         history: &[Operation<M::Action>],
@@ -141,7 +143,7 @@ impl Asked<'_> {
         matches!(verdict, sequential::Verdict::Legal(_))
     }
 
-    /// What [`holds_otherwise`](Self::holds_otherwise) shows a history to be.
+    /// Returns the name of the property that [`holds_otherwise`](Self::holds_otherwise) checks.
     pub(super) fn property(&self) -> &'static str {
         if self.level == LevelName::Sequential { "sequentially consistent" } else { "linearizable" }
     }
@@ -153,7 +155,8 @@ impl Asked<'_> {
         Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.question.budget }
     }
 
-    /// Whether a history is linearizable under another assumption, if that is quickly known.
+    /// Checks on a small budget whether a history is linearizable under an alternative `model`.
+    /// Returns `None` if the budget runs out or the level is sequential.
     pub(super) fn alternative<M: Model>(
         &self,
         history: &[Operation<M::Action>],
@@ -255,7 +258,8 @@ impl Asked<'_> {
         let mut document = self.read(&objects::Mutexes, |_| {})?;
         let usual = if self.is_jepsen { Release::Anyone } else { Release::Holder };
         let anyone = self.question.assumptions.release.unwrap_or(usual) == Release::Anyone;
-        // If all processes count as one, any of them is the holder.
+        // To let anyone release the mutex, treat all processes as one process, which is then always
+        // the holder.
         let mut other = map(&document.operations, |it| MutexAction { process: 0, ..*it });
         if anyone {
             std::mem::swap(&mut document.operations, &mut other);
@@ -333,7 +337,8 @@ impl Asked<'_> {
     }
 }
 
-/// What the first read of a counter has beyond the adds that returned before it.
+/// Estimates a counter's initial value: the result of the first read, minus the adds that returned
+/// before that read began.
 fn counter_offset(history: &[Operation<CounterAction>]) -> Option<i64> {
     let (read, seen) =
         history.iter().filter(|it| it.is_known()).find_map(|it| match it.action.call {

@@ -1,9 +1,10 @@
 //! Keeps each client's own order among operations that the times do not separate.
 //!
-//! Intervals are closed, so an operation that is invoked at the very time at which another returned
-//! counts as concurrent with it. For two operations of one client that is wrong. Times alone cannot say
-//! so, because other clients may be concurrent with both. [`OwnOrder`] therefore adds the constraint to
-//! the model: its state also holds how far each client has come.
+//! Intervals are closed, so an operation that is invoked at exactly the time at which another
+//! returned counts as concurrent with it. This is wrong for two operations of the same client.
+//! Adjusting the times cannot fix it, because other clients may be concurrent with both operations.
+//! [`OwnOrder`] therefore adds the constraint to the model, whose state then also records each
+//! client's progress.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,9 @@ use lincheck::format::Document;
 use lincheck::replay::Perform;
 use lincheck::{Model, Nature, Operation};
 
-/// Pairs of positions: an operation, and the next of its client on its key if that begins as it returns.
+/// Finds the ties in a history, as pairs of positions. A tie is an operation and the same client's
+/// next operation on the same key, where the second is invoked at exactly the time at which the
+/// first returned.
 pub(super) fn ties<M: Model>(history: &[Operation<M::Action>], model: &M) -> Vec<(usize, usize)> {
     let mut last: HashMap<(u64, M::Key), usize> = HashMap::new();
     let mut ties = Vec::new();
@@ -26,7 +29,7 @@ pub(super) fn ties<M: Model>(history: &[Operation<M::Action>], model: &M) -> Vec
     ties
 }
 
-/// Whether an order of positions keeps every tie.
+/// Returns whether `order` puts the first operation of every tie before the second.
 pub(super) fn keeps(order: &[usize], ties: &[(usize, usize)]) -> bool {
     let place: HashMap<usize, usize> = order.iter().copied().zip(0..).collect();
     ties.iter()
@@ -38,7 +41,8 @@ pub(super) struct Ranked<A> {
     action: A,
     /// The client and the line of a tied operation.
     rank: Option<(u64, usize)>,
-    /// An operation of unknown outcome may still take effect after its client's later ones.
+    /// Whether the outcome is known. An operation of unknown outcome may still take effect after
+    /// later operations of its client.
     is_known: bool,
 }
 
@@ -50,7 +54,8 @@ impl<A: Perform> Perform for Ranked<A> {
     }
 }
 
-/// The history for [`OwnOrder`].
+/// Converts a history for use with [`OwnOrder`], by labeling each tied operation with its client
+/// and line.
 pub(super) fn ranked<A: Clone>(
     document: &Document<A>,
     ties: &[(usize, usize)],
@@ -64,7 +69,8 @@ pub(super) fn ranked<A: Clone>(
     Document { operations, names: document.names.clone(), faults: document.faults.clone() }
 }
 
-/// A model, or the formatter of one, in which no operation follows a later one of its own client.
+/// Wraps a model, or its formatter, so that no operation can take effect after a later operation of
+/// the same client.
 pub(super) struct OwnOrder<'a, M>(pub(super) &'a M);
 
 impl<M: Model> Model for OwnOrder<'_, M> {

@@ -1,5 +1,6 @@
-//! Checks a history under each reading that its file allows, where the verdict could depend on the
-//! choice. If two readings disagree, the verdict is undecided and names the option that settles it.
+//! Checks a history under every interpretation that its file allows, if the verdict could depend on
+//! the choice. If two interpretations disagree, the verdict is undecided, and its message names the
+//! option that selects between them.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,8 @@ use crate::names::{FormatName, LevelName, ModelName};
 use crate::order::Order;
 use crate::pairs::{Pairs, Reading};
 
-/// Without `--timeout`, another reading gets this long, or four times as long as the first took.
+/// The time limit for checking another interpretation when there is no `--timeout`. The limit is
+/// raised to four times the duration of the first check if that is longer.
 const READING_TIME: Duration = Duration::from_secs(10);
 
 /// An assumption that a verdict may depend on.
@@ -24,14 +26,16 @@ pub(super) enum Doubt {
     Release,
     /// The JSON is Jepsen's, whose checks of sets and counters allow stale reads.
     Level,
-    /// The order is not this one.
+    /// The events are not ordered in the given way. The payload is the alternative to check.
     Order(Order),
-    /// The pairs in the values do not mean this.
+    /// The pairs in the values do not have the given meaning. The payload is the alternative to
+    /// check.
     Pairs(Pairs),
 }
 
 impl Doubt {
-    /// The options that select the first reading and the other one, and what is in doubt.
+    /// Returns the option that selects the first interpretation, the option that selects the other
+    /// one, and a description of the assumption.
     const fn words(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::NilReads => (
@@ -56,7 +60,7 @@ impl Doubt {
         }
     }
 
-    /// The question under the other reading.
+    /// Returns the question to ask under the other interpretation.
     fn other(self, asked: &Asked<'_>) -> Question {
         let mut question = Question { model: Some(asked.model), ..asked.question.bare() };
         match self {
@@ -81,7 +85,8 @@ const ORDER: &str =
 const PAIRS: &str = "whether each value [a b] is a key and a value, as with jepsen.independent";
 
 impl Asked<'_> {
-    /// The answer, once every assumption behind it has been checked.
+    /// Computes the answer, then checks the alternative to each assumption behind it. If a verdict
+    /// differs, the answer becomes undecided.
     pub(super) fn settled(&self) -> Result<Answer, String> {
         let start = Instant::now();
         let mut answer = self.answer();
@@ -113,7 +118,8 @@ impl Asked<'_> {
             let other = Asked { question, limits, known, survey, pairs, model, level, ..*self };
             let other = match other.settled() {
                 Ok(other) => other,
-                // The program may have failed because of its own bug, under the reading that is right.
+                // The other interpretation may be the right one, and the program may have failed
+                // only because of a bug. So the failure does not rule that interpretation out.
                 Err(error) if model == ModelName::Program && matches!(doubt, Doubt::Pairs(_)) => {
                     let (first, second, subject) = doubt.words();
                     let verdict = answer.judgement.finding.name();
@@ -124,13 +130,14 @@ impl Asked<'_> {
                     answer.notes.push(format!("with {second}: {error}"));
                     return Ok(self.undecided(answer, reason));
                 }
-                // A reading under which the file is no history is no alternative.
+                // Ignore an interpretation under which the file is not a valid history.
                 Err(_) => continue,
             };
             let (verdict, otherwise) =
                 (answer.judgement.finding.name(), other.judgement.finding.name());
             if answer.is_tie_open && other.is_legal() {
-                // The order of the lines is one that the times and each client's own order allow.
+                // The line order is consistent with both the times and each client's own order, so
+                // a history that is legal in line order is legal.
                 answer = Answer { page: answer.page, ..other };
                 self.retitle(&mut answer);
             } else if verdict != otherwise {
@@ -176,7 +183,8 @@ impl Asked<'_> {
         } else if clock.steps_back {
             doubts.extend(is_decided.then_some(Doubt::Order(Order::Time)));
         } else if clock.has_tie && (is_legal || answer.is_tie_open) {
-            // The lines only add to the order of the times, so an illegal history stays illegal.
+            // Line order only adds constraints to the order of the times, so an illegal history
+            // stays illegal and needs no second check.
             doubts.push(Doubt::Order(Order::Lines));
         }
         doubts

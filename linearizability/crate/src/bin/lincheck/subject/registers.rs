@@ -1,4 +1,5 @@
-//! Registers, items and groups of registers, with the assumptions that their verdicts depend on.
+//! Checks registers, items and groups of registers, and reports the assumptions that their verdicts
+//! depend on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,7 @@ use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Refusal, spare};
 use crate::assumptions::{FailedCas, NilReads, initial_flag};
 use crate::names::{LevelName, ModelName, name};
 
-/// How many values are tried as the initial one.
+/// The maximum number of values that are tried as the initial value.
 const CANDIDATES_MAX: usize = 3;
 
 /// The operations of an illegal history that make up its counterexample.
@@ -32,7 +33,8 @@ fn counterexample<'a, A>(answer: &Answer, history: &'a [Operation<A>]) -> Vec<&'
     counterexample.positions.iter().map(|at| &history[*at]).collect()
 }
 
-/// Says how many reads the causal levels and the session guarantees leave out, if any.
+/// Returns a note with the number of reads that the causal levels and the session guarantees
+/// ignore, if there are any.
 fn ignored_reads_note(history: &[Operation<CellAction>]) -> Option<String> {
     let removals = history.iter().filter(|it| it.action.wrote() == Some(None));
     let deleted: BTreeSet<Token> = removals.map(|it| it.action.key).collect();
@@ -120,7 +122,8 @@ impl Asked<'_> {
         if answer.is_legal() && self.level != LevelName::Convergence {
             answer.notes.extend(ignored_reads_note(&document.operations));
         }
-        // A read that is illegal by itself saw a value that nobody wrote, which may be the initial one.
+        // If a single read is the whole counterexample, it saw a value that was never written. That
+        // value may be the initial value.
         let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
         if let [read] = counterexample(&answer, &document.operations)[..]
             && let Some(Some(value)) = read.action.saw()
@@ -134,8 +137,8 @@ impl Asked<'_> {
         answer
     }
 
-    /// Makes reads of nil say nothing, unless the history is linearizable as it is. Returns whether any
-    /// read was changed.
+    /// Marks reads of nil as having an unknown outcome, so that they constrain nothing, unless the
+    /// history is already linearizable. Returns whether any read was changed.
     fn forget_nil_reads(
         &self,
         document: &mut Document<CellAction>,
@@ -152,7 +155,8 @@ impl Asked<'_> {
             None => self.alternative(history, &Cell),
             Some(value) => self.alternative(history, &Preset::register(value)),
         };
-        // The quick check above does not know the clients' own order.
+        // The quick check above ignores each client's own order, so its legal verdict is not enough
+        // if there are ties.
         let is_needed = is_legal != Some(true) || self.survey.clock.get().has_tie;
         if is_needed {
             history.iter_mut().filter(|it| reads_nil(it)).for_each(|it| it.returned = None);
@@ -160,7 +164,8 @@ impl Asked<'_> {
         is_needed
     }
 
-    /// Says so if the history, or its failing key, is legal with one of the values `seen` as the initial one.
+    /// Returns a note if the history, or its failing key, becomes legal when one of the values in
+    /// `seen` is the initial value.
     fn initial_note<M: Model<Key = Token>>(
         &self,
         document: &Document<M::Action>,
@@ -183,7 +188,8 @@ impl Asked<'_> {
             {
                 "the history".to_owned()
             } else if self.level == LevelName::Sequential {
-                // Sequential consistency is no property of single keys.
+                // Sequential consistency is not compositional, so a result for a single key means
+                // nothing.
                 return None;
             } else {
                 format!("key {}", names.show(key))
@@ -193,7 +199,7 @@ impl Asked<'_> {
         })
     }
 
-    /// The note that another initial value has this outcome.
+    /// Formats the note that the check has the given `outcome` if `value` is the initial value.
     pub(super) fn starting_with(&self, value: &str, outcome: &str) -> String {
         let assumed = self.question.assumptions.initial();
         let assumed = assumed.map_or("empty".to_owned(), |it| format!("as {it}"));
@@ -201,7 +207,7 @@ impl Asked<'_> {
         format!("the verdict assumes that registers start {assumed}; with {flag} {outcome}")
     }
 
-    /// Says so if the history is legal with an initial value for each register.
+    /// Returns a note if the history becomes legal when each register gets its own initial value.
     fn initial_map_note(&self, document: &mut Document<MultiAction>) -> Option<String> {
         let notation = |token| match document.names.show(token).to_string() {
             text if matches!(token, Token::Number(_)) || text.starts_with([':', '"']) => text,
@@ -212,7 +218,8 @@ impl Asked<'_> {
             .map(|(register, value)| format!("{} {}", notation(register), notation(value)))
             .collect();
         let map = format!("{{{}}}", entries.join(", "));
-        // What is tried is what the option would mean.
+        // Parse the text that the note will suggest, so that the check tries exactly what that
+        // option would do.
         let initial = edn::parse(&map).ok().filter(|_| !entries.is_empty())?;
         let model = multi_register_from(document, Some(&initial));
         let outcome = format!("the history is {}", self.property());
@@ -280,7 +287,8 @@ fn all_written(values: Vec<(Token, Option<Token>)>) -> Preset<MultiRegister> {
     })
 }
 
-/// Groups of registers that start with one value, or as a map says.
+/// Builds the multi-register model in which all registers start with `initial`, or, if `initial` is
+/// a map, each register starts with its entry.
 fn multi_register_from(
     document: &mut Document<MultiAction>,
     initial: Option<&Datum>,
@@ -292,7 +300,8 @@ fn multi_register_from(
         None => Vec::new(),
         Some(Datum::Map(entries)) => {
             let of = |register: Token| {
-                // In JSON, the key of a map is a string whatever the register is.
+                // Compare as text, because the keys of a JSON map are strings regardless of the
+                // register's type.
                 let name = names.show(register).to_string();
                 let is_it = |key: &Datum| {
                     key.word().map_or_else(|| key.to_string(), str::to_owned)

@@ -1,4 +1,4 @@
-//! Transactions at an isolation level.
+//! Checks histories of transactions at an isolation level.
 
 use std::collections::HashSet;
 
@@ -21,10 +21,12 @@ impl Asked<'_> {
         let initial = self.question.assumptions.initial();
         let history = History::read(objects, initial, |each| self.entries(each))?;
         let (mut answer, is_ambiguous) = self.isolation(&history)?;
-        // Values that repeat need a search, and strict serializability is what that decides.
+        // If a value is written more than once, only a search can decide, and the search checks
+        // strict serializability.
         let is_open = is_ambiguous && !answer.is_illegal();
         if is_open && self.level == LevelName::StrictSerializable {
-            // It cannot read transactions without invocations.
+            // The search cannot read transactions that have no invocation event. In that case, keep
+            // the first answer.
             return self.multi_register(false).or(Ok(answer));
         }
         drop(history);
@@ -44,8 +46,9 @@ impl Asked<'_> {
         Ok(Answer { reported: self.as_first_released::<VersionedOperation>(&answer), ..answer })
     }
 
-    /// The violation as the first release reported it, if that could check the history. Programs read
-    /// its names of anomalies, such as `G2`, from the reports.
+    /// Returns the violation in the form in which the first release reported it, if that release
+    /// could check this history. Other programs read that release's anomaly names, such as `G2`,
+    /// from the reports.
     fn as_first_released<O: Judged>(&self, answer: &Answer) -> Option<Finding> {
         let is_strict = self.level == LevelName::StrictSerializable;
         let was_released = is_strict || self.level == LevelName::Serializable;
@@ -56,7 +59,8 @@ impl Asked<'_> {
         let limits = &spare(self.question, self.limits, None);
         let document = read_with::<O>(|each| {
             Asked { limits, ..*self }.entries(&mut |line, entry| match &entry {
-                // It had no independent keys. The error only stops the reader.
+                // The first release did not support independent keys. This error only serves to
+                // stop the reader.
                 Entry::Event(it) if self.is_jepsen && it.key.is_some() => Err(Problem::Empty),
                 Entry::Event(_) | Entry::Fault(_) => each(line, entry),
             })
@@ -65,8 +69,8 @@ impl Asked<'_> {
         matches!(finding, Finding::Illegal { .. }).then_some(finding)
     }
 
-    /// Says so if the violation disappears when the registers start with a value that is read before
-    /// it is written.
+    /// Looks for a value that is read before it is written, and returns a note if the violation
+    /// disappears when the registers start with that value.
     fn early_read_note(&self) -> Option<String> {
         let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
         let value = Asked { limits, ..*self }.first_early_read()?;
@@ -84,10 +88,11 @@ impl Asked<'_> {
         Some(self.starting_with(&names.show(token).to_string(), &outcome))
     }
 
-    /// The first value that a transaction read before any write of it began, unless that is nil.
+    /// Returns the first value that a transaction read before any write of that value began.
+    /// Returns `None` if that value is nil.
     fn first_early_read(&self) -> Option<Datum> {
         let (mut written, mut found) = (HashSet::new(), None);
-        // An error only stops the reader.
+        // An error only serves to stop the reader, so it is ignored.
         let _ = self.entries(&mut |_, entry| {
             let Entry::Event(record) = entry else { return Ok(()) };
             for step in record.value.as_ref().and_then(Datum::members).unwrap_or_default() {
@@ -105,7 +110,8 @@ impl Asked<'_> {
         found.filter(|value| *value != Datum::Nil)
     }
 
-    /// The answer, and whether a value that was written twice kept it from being inferred.
+    /// Checks the isolation level. Also returns whether a value that was written twice prevented
+    /// the dependencies from being inferred.
     fn isolation(&self, history: &History) -> Result<(Answer, bool), Refusal> {
         self.known.operations.get_or_init(|| history.counts());
         // Linearizability of transactions is strict serializability.

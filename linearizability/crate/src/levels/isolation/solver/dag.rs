@@ -1,5 +1,5 @@
-//! An acyclic graph with a topological order that is kept up while edges come and go (Pearce and
-//! Kelly, "A dynamic topological sort algorithm for directed acyclic graphs", 2006).
+//! An acyclic graph that maintains a topological order while edges are added and removed (Pearce
+//! and Kelly, "A dynamic topological sort algorithm for directed acyclic graphs", 2006).
 
 use std::collections::VecDeque;
 
@@ -11,36 +11,37 @@ use super::super::{Lists, NONE};
 #[derive(Default)]
 struct Adjacency {
     fixed: Lists<u32>,
-    /// Neighbour and label of each edge that was added later.
+    /// The neighbor and the label of each edge that was added after construction.
     added: FxHashMap<u32, Vec<(u32, u32)>>,
 }
 
 pub(super) struct Dag {
     forward: Adjacency,
     backward: Adjacency,
-    /// The fixed edges, until `backward` is first needed.
+    /// The fixed edges, kept until `backward` is first needed and is built from them.
     unreversed: Option<Vec<(u32, u32)>>,
     /// The position of each node in the order.
     places: Vec<u32>,
-    /// How much work has been done.
+    /// The amount of work done so far, which counts against the solver's step limit.
     pub(super) steps: u64,
 }
 
-/// For each node that a search reached: from which node, over an edge with which label.
+/// For each node that a search reached, the previous node and the label of the edge that led to it.
 type Reached = FxHashMap<u32, (u32, u32)>;
 
 impl Dag {
     /// Sorts a graph, keeping the nodes in the order `wanted` where the edges allow (Kahn 1962).
     ///
     /// # Errors
-    /// If there is a cycle: the nodes that are not behind one, in order.
+    /// Fails if the graph has a cycle. The error holds, in topological order, the nodes that are
+    /// not reachable from a cycle.
     pub(super) fn new(
         count: u32,
         edges: Vec<(u32, u32)>,
         wanted: impl Iterator<Item = u32>,
     ) -> Result<Self, Vec<u32>> {
         let fixed = Lists::new(count as usize, &edges.iter().copied());
-        // A node waits for its predecessors, and for its turn.
+        // A node is placed once all its predecessors are placed and its turn in `wanted` has come.
         let mut waits = vec![1_u32; count as usize];
         for (_, to) in &edges {
             waits[*to as usize] += 1;
@@ -81,7 +82,8 @@ impl Dag {
     /// Adds an edge.
     ///
     /// # Errors
-    /// If it would close a cycle: the labels of the added edges on that cycle.
+    /// Fails if the edge would close a cycle. The error holds the labels of the added edges on that
+    /// cycle.
     pub(super) fn add(&mut self, (from, to): (u32, u32), label: u32) -> Result<(), Vec<u32>> {
         let between = self.place(to)..=self.place(from);
         if !between.is_empty() {
@@ -111,7 +113,8 @@ impl Dag {
         }
     }
 
-    /// Gives the places of both sets of nodes first to `before`, then to `after`.
+    /// Reorders two sets of nodes within the positions that they occupy, so that all of `before`
+    /// precede all of `after`.
     fn swap(&mut self, before: Reached, after: Reached) {
         let sorted = |reached: Reached| {
             let mut nodes: Vec<u32> = reached.into_keys().collect();
@@ -128,7 +131,8 @@ impl Dag {
 }
 
 impl Adjacency {
-    /// The nodes that can be reached from `start`, until `goal` is; over fixed edges if possible.
+    /// Finds the nodes that are reachable from `start`, and stops at `goal`. Prefers paths over
+    /// fixed edges to paths over added ones.
     fn reach(
         &self,
         (start, goal): (u32, u32),

@@ -1,4 +1,5 @@
-//! Matches each read with the write that it saw, and reports the reads that are wrong by themselves.
+//! Matches each read with the write that it saw, and reports the reads that are anomalies in
+//! themselves, without a cycle.
 
 use rustc_hash::FxHashMap;
 
@@ -12,11 +13,11 @@ use crate::token::Token;
 #[derive(Clone, Copy)]
 struct Own {
     transaction: u32,
-    /// Its latest write, or [`NONE`].
+    /// The transaction's latest write to the key, or [`NONE`].
     written: u32,
-    /// The version of another transaction that it read first, or [`NONE`].
+    /// The first version that the transaction read from another transaction, or [`NONE`].
     read: u32,
-    /// Whether that read came before its first write.
+    /// Whether the transaction read the version `read` before its own first write to the key.
     read_first: bool,
 }
 
@@ -127,7 +128,7 @@ impl Inference<'_> {
         let untouched = Own { transaction: NONE, written: NONE, read: NONE, read_first: false };
         let mut own = vec![untouched; history.keys.len()];
         let mut reads: Vec<(u32, u32)> = Vec::new();
-        // Writes are numbered in the order in which they are met here.
+        // Writes were numbered in the same order in which this loop visits them.
         let mut next_write = number(history.keys.len());
         for transaction in 0..number(history.transactions.len()) {
             let first_read = reads.len();
@@ -160,7 +161,8 @@ impl Inference<'_> {
         self.by_value = FxHashMap::default();
     }
 
-    /// Notes that one write of a register came before another, if both are of one key.
+    /// Records that one write to a register came before another, provided that both have the same
+    /// key.
     fn overwrite(&mut self, before: u32, after: u32, basis: Basis) {
         let is_register =
             self.history.objects == Objects::Registers && self.history.numbered.is_none();
@@ -171,7 +173,8 @@ impl Inference<'_> {
         }
     }
 
-    /// The version of another transaction that a step read, if that is a regular read.
+    /// Returns the version that a step read, if another transaction wrote it and the read is
+    /// regular. Reports the anomalies of other reads.
     fn resolve_read(&mut self, step: Step, own: &mut Own) -> Option<u32> {
         let (history, reader) = (self.history, own.transaction);
         let read = |it: &Self| format!("{} did \"{}\"", it.name(reader), history.step_words(step));
@@ -234,7 +237,8 @@ impl Inference<'_> {
         Some(version)
     }
 
-    /// The version of a register that has this value.
+    /// Returns the version of a register that has this value, and reports the read if there is no
+    /// such version.
     fn written(&mut self, key: u32, value: Option<Token>, reader: u32) -> Option<u32> {
         let history = self.history;
         let read = |it: &Self| {
@@ -266,8 +270,9 @@ impl Inference<'_> {
         None
     }
 
-    /// The version of a list before the reader's own appends, of which `written` is the latest, and
-    /// whether the list ends with all of those.
+    /// Removes the reader's own appends from the end of a list that it read. `written` is the
+    /// latest of those appends. Returns the version of the remaining list, and whether the list
+    /// ended with all of the reader's appends.
     fn without_own_appends(&self, step: Step, mut written: u32) -> Option<(u32, bool)> {
         let mut elements = &self.elements[step.key as usize][..self.history.list_of(step).len()];
         while let Some((last, before)) = elements.split_last()
@@ -280,7 +285,8 @@ impl Inference<'_> {
         (version != NONE).then_some((version, written == NONE))
     }
 
-    /// Notes that the writer of `update` had read `version` before.
+    /// Records that the writer of `update` had first read `version`. Reports a lost update if
+    /// another transaction did the same.
     fn updated(&mut self, version: u32, update: u32) {
         let history = self.history;
         if history.objects == Objects::Registers {
