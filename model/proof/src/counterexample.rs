@@ -1,4 +1,4 @@
-//! Shows what a search has found: a counterexample, or a run that reaches a state.
+//! Formats the result of a search: a counterexample, or a run that reaches a target state.
 
 use crate::instance::{Extent, Instance};
 use crate::obligation::Question;
@@ -8,7 +8,8 @@ use crate::syntax::{Meaning, Protocol, Sort, Symbol, Variable, tuples};
 use anyhow::Result;
 
 impl Search<'_> {
-    /// Shrinks an instance that answers the question with yes, and returns that answer in words.
+    /// Shrinks an instance in which the answer to the question is yes, and describes the solver's
+    /// model of it.
     pub(crate) fn show(&self, instance: Instance) -> Result<Option<String>> {
         let instance = &self.shrink(instance)?;
         let text = |value: &mut dyn FnMut(String) -> u64| {
@@ -27,7 +28,8 @@ impl Search<'_> {
 struct Report<'a> {
     protocol: &'a Protocol,
     instance: &'a Instance,
-    /// Returns the value of a term. The terms that a report asks for do not depend on their values.
+    /// Returns the value of a term. The set of terms that a report asks for must not depend on the
+    /// values returned.
     value: &'a mut dyn FnMut(String) -> u64,
 }
 
@@ -98,7 +100,7 @@ impl Report<'_> {
         }
     }
 
-    /// Returns each place of a symbol in words, with its value.
+    /// Returns a symbol's value for each tuple of arguments, with a label such as `f(a, b)`.
     fn table(&mut self, symbol: &Symbol, moment: Moment) -> Vec<(String, u64)> {
         let sorts = || symbol.parameters.iter().map(|it| it.sort);
         let sizes = sorts().map(|it| self.instance.extent(it).named()).collect();
@@ -114,7 +116,8 @@ impl Report<'_> {
         tuples(sizes).map(row).collect()
     }
 
-    /// Lists the values of some symbols. It leaves out where a relation is false.
+    /// Lists the values of the symbols that `is_meant` selects. Tuples for which a relation is
+    /// false are omitted.
     fn facts(&mut self, moment: Moment, is_meant: fn(&Meaning) -> bool) -> Vec<String> {
         let mut lines = Vec::new();
         for symbol in self.protocol.symbols.iter().filter(|it| is_meant(&it.meaning)) {
@@ -144,7 +147,7 @@ impl Report<'_> {
         lines
     }
 
-    /// Returns a name with the values that the solver has chosen for some variables.
+    /// Formats a name followed by the values that the solver has chosen for these variables.
     fn bind(&mut self, name: &str, role: &str, variables: &[Variable]) -> String {
         let bound = variables.iter().zip(chosen(role, variables)).map(|(variable, term)| {
             let value = (self.value)(term);

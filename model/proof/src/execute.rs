@@ -1,5 +1,6 @@
-//! Executes a protocol's actions on concrete values. A value is a number below the size of its sort. `false` is 0,
-//! `true` is 1, an ordered sort has the order of its numbers, and an enumeration numbers its elements from 0 on.
+//! Executes a protocol's actions on concrete values. A value is a number below the size of its
+//! sort. `false` is 0 and `true` is 1, an ordered sort is ordered by its numbers, and the elements
+//! of an enumeration are numbered from 0.
 
 use crate::syntax::{
     ARITY_MAX, ClaimKind, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
@@ -10,20 +11,21 @@ use std::sync::Arc;
 
 /// One instance of a protocol: the sizes of its sorts, and the values of its constants.
 pub trait Structure {
-    /// The number of elements of a sort. Quantifiers range over the numbers below it. The size of an enumeration is
-    /// never asked for.
+    /// Returns the number of elements of a sort. Quantifiers range over the numbers below that
+    /// size. This method is never called for an enumeration.
     fn size(&self, sort: &str) -> u64;
 
-    /// The value of a constant at these arguments.
+    /// Returns the value of a constant for these arguments.
     ///
     /// # Panics
     ///
-    /// By default, because a protocol with constants needs its own implementation.
+    /// The default implementation panics, so a structure for a protocol with constants must
+    /// override it.
     fn constant(&self, name: &str, _arguments: &[u64]) -> u64 {
         panic!("the structure gives no value to the constant `{name}`")
     }
 
-    /// Shows an element in an error.
+    /// Formats an element for an error message.
     fn describe(&self, _sort: &str, value: u64) -> String {
         value.to_string()
     }
@@ -31,11 +33,13 @@ pub trait Structure {
 
 type Place = [u64; ARITY_MAX];
 
-/// The values of a protocol's `state` symbols. A clone shares what neither side changes.
+/// The values of a protocol's `state` symbols. Clones share their data until one of them changes
+/// it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct State {
-    /// By symbol, the places that an action has assigned. Every other place has its initial value.
+    /// For each symbol, the argument tuples that an action has assigned, with their values. All
+    /// other tuples have their initial values.
     assigned: Vec<Option<Arc<BTreeMap<Place, u64>>>>,
 }
 
@@ -44,7 +48,8 @@ fn place(arguments: &[u64]) -> Place {
 }
 
 impl Protocol {
-    /// The initial state. A `state` without an initial value begins with the element 0.
+    /// Returns the initial state. A `state` symbol without an initial value starts with the
+    /// element 0.
     #[must_use]
     pub fn initial(&self) -> State {
         State { assigned: vec![None; self.symbols.len()] }
@@ -54,8 +59,9 @@ impl Protocol {
     ///
     /// # Errors
     ///
-    /// If a guard is false, or the protocol has no such action. Also if a sort is empty, or if an argument or an assigned
-    /// value is beyond the size of its sort, because no quantifier would see it. The state is then unchanged.
+    /// If a guard is false, or the protocol has no such action. Also if a sort is empty, or if an
+    /// argument or an assigned value is outside its sort, where no quantifier would see it. After
+    /// an error, the state is unchanged.
     pub fn step(
         &self,
         state: &mut State,
@@ -105,11 +111,12 @@ impl Protocol {
         Ok(())
     }
 
-    /// The value of a state, a definition or a constant, or the number of an element of an enumeration.
+    /// Returns the value of a state symbol, a definition or a constant, or the number of an
+    /// enumeration's element.
     ///
     /// # Panics
     ///
-    /// If the protocol has no symbol with this name and so many parameters.
+    /// If the protocol has no symbol with this name and this number of parameters.
     #[must_use]
     pub fn value(
         &self,
@@ -125,8 +132,9 @@ impl Protocol {
         Evaluator::new(self, state, structure, arguments).apply(symbol, 0)
     }
 
-    /// The first axiom, invariant, lemma or theorem that is false in a state. This tries every value of every
-    /// variable, so it suits small structures. Use it to test that a structure satisfies the axioms.
+    /// Returns the name of the first axiom, invariant, lemma or theorem that is false in a state.
+    /// Use this to test that a structure satisfies the axioms. It tries every value of every
+    /// variable, so it is practical only for small structures.
     #[must_use]
     pub fn violated(&self, state: &State, structure: &dyn Structure) -> Option<&str> {
         let mut evaluator = Evaluator::new(self, state, structure, &[]);
@@ -136,8 +144,8 @@ impl Protocol {
             .map(|it| it.name.as_str())
     }
 
-    /// Checks that a structure satisfies the axioms, so that the proof applies to it. This tries every value of
-    /// every variable, so it suits small structures.
+    /// Checks that a structure satisfies the axioms, so that the proof applies to it. This tries
+    /// every value of every variable, so it is practical only for small structures.
     ///
     /// # Errors
     ///
@@ -181,7 +189,8 @@ struct Evaluator<'a> {
     protocol: &'a Protocol,
     state: &'a State,
     structure: &'a dyn Structure,
-    /// The values of variables. A `frame` is the position of the outermost variable of the current declaration.
+    /// The values of the variables in scope. The methods' `frame` argument is the position of the
+    /// current declaration's outermost variable in this stack.
     stack: Vec<u64>,
 }
 
@@ -220,7 +229,7 @@ impl<'a> Evaluator<'a> {
         self.value(formula, frame) != 0
     }
 
-    /// Whether some values of the variables give a formula this truth value.
+    /// Returns whether some assignment to the variables gives a formula this truth value.
     fn is_ever(
         &mut self,
         truth: bool,
@@ -246,7 +255,8 @@ impl<'a> Evaluator<'a> {
             Expression::Element(_, number) => *number,
             Expression::Variable(position) => self.stack[frame + position],
             Expression::Apply(symbol, arguments) => {
-                // An argument may bind variables, so none is pushed before all are evaluated.
+                // Evaluate all arguments before pushing any, because an argument may bind variables
+                // of its own on the stack.
                 let values: Vec<u64> = arguments.iter().map(|it| self.value(it, frame)).collect();
                 let inner = self.stack.len();
                 self.stack.extend(values);
@@ -278,7 +288,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Applies a symbol to the arguments that lie on the stack from `frame` on.
+    /// Applies a symbol to the arguments on the stack, starting at position `frame`.
     fn apply(&mut self, symbol: usize, frame: usize) -> u64 {
         let Symbol { name, meaning, .. } = &self.protocol.symbols[symbol];
         let arguments = &self.stack[frame..];

@@ -1,16 +1,18 @@
-//! Reads the quantifier structure of a question.
+//! Analyzes the quantifier structure of a question, to tell whether it is in the decidable
+//! fragment.
 //!
-//! A solver proves a formula by instantiating its universal variables with terms. An instance of a variable of one sort
-//! *yields* a new term of another if the variable is an argument of a function, or if an existential quantifier depends
-//! on it. Where no sort yields itself, directly or through others, there are finitely many instances, and so the
-//! question is decidable (Padon et al., "Paxos Made EPR", OOPSLA 2017).
+//! A solver proves a formula by instantiating its universal variables with terms. One sort *yields*
+//! another if instantiating a variable of the first sort creates a new term of the second. That
+//! happens if the variable is an argument of a function, or if an existential quantifier depends on
+//! it. If no sort yields itself, directly or indirectly, there are only finitely many
+//! instantiations, and so the question is decidable (Padon et al., "Paxos Made EPR", OOPSLA 2017).
 
 use crate::obligation::Question;
 use crate::smt::Moment;
 use crate::syntax::{Action, Claim, Expression, Meaning, Operator, Protocol, Sort, Variable};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Whether a formula is asserted, denied or both, as on either side of `==`.
+/// Whether a formula is asserted, denied or both. A formula on either side of `==` is both.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Polarity {
     Asserted,
@@ -28,21 +30,21 @@ impl Polarity {
     }
 }
 
-/// What matters about a term.
+/// The facts about a term that the analysis needs.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Term {
-    /// The sorts of the universal variables that it depends on.
+    /// The sorts of the universal variables that the term depends on.
     sorts: BTreeSet<usize>,
-    /// Its sort, if the term can be a universal variable itself.
+    /// The term's sort, if the term may itself be a universal variable.
     variable: Option<usize>,
 }
 
 pub(crate) struct Quantifiers<'p> {
     protocol: &'p Protocol,
     action: Option<&'p Action>,
-    /// The claim or the action that is being read.
+    /// The name of the claim or action that is being analyzed.
     place: &'p str,
-    /// Which sort yields which, and why.
+    /// Each pair of sorts in which the first yields the second, with a description of the cause.
     yields: BTreeMap<(usize, usize), String>,
     /// The sorts with a universal variable that is compared, or asserted to equal a term.
     compared: BTreeSet<usize>,
@@ -80,8 +82,9 @@ impl<'p> Quantifiers<'p> {
         this
     }
 
-    /// Whether each model stays one when an element of this sort is duplicated, so that all larger sizes have a model
-    /// too (Claessen et al., "Sort It Out with Monotonicity", CADE 2011).
+    /// Returns whether duplicating an element of this sort turns every model into another model. If
+    /// so, every larger size has a model too (Claessen et al., "Sort It Out with Monotonicity",
+    /// CADE 2011).
     pub(crate) fn can_grow(&self, sort: usize) -> bool {
         !self.compared.contains(&sort)
     }
@@ -122,7 +125,7 @@ impl<'p> Quantifiers<'p> {
         }
     }
 
-    /// The index of a sort, unless the sort is finite.
+    /// Returns the index of a sort, or `None` if the sort has a fixed size.
     fn open(&self, sort: Sort) -> Option<usize> {
         self.protocol.open_sorts().find(|it| Sort::Declared(*it) == sort)
     }
@@ -131,7 +134,8 @@ impl<'p> Quantifiers<'p> {
         Term { sorts: self.open(sort).into_iter().collect(), variable: self.open(sort) }
     }
 
-    /// Returns a new term of a sort, which depends on universal variables of some sorts.
+    /// Returns a new term of `sort` that depends on universal variables of `sorts`, and records
+    /// that each of those sorts yields `sort`.
     fn create(&mut self, sorts: BTreeSet<usize>, sort: Sort, cause: &str) -> Term {
         let Some(to) = self.open(sort) else { return Term::default() };
         for &from in &sorts {
@@ -237,15 +241,15 @@ impl<'p> Quantifiers<'p> {
     }
 }
 
-/// Returns a term that can be either of two.
+/// Returns a term that may be either of two terms.
 fn either(mut one: Term, other: Term) -> Term {
     one.sorts.extend(other.sorts);
     Term { variable: one.variable.or(other.variable), ..one }
 }
 
 impl Protocol {
-    /// Says which obligations of the protocol's own file leave the decidable fragment, if any do. The solver may still
-    /// prove them, but it may also answer *unknown*.
+    /// Returns a warning if any obligations of the protocol's own file are outside the decidable
+    /// fragment. The solver may still prove them, but it may also answer *unknown*.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let obligations = self.obligations();

@@ -1,7 +1,8 @@
 //! Reads a protocol together with the files that it imports.
 //!
-//! A protocol holds the declarations of all those files as if they were one, and each declaration knows its file. The
-//! protocol also keeps each import as a protocol of its own, because that is the form in which the import is proved.
+//! A protocol holds the declarations of all those files as if they were one file, and each
+//! declaration records the file that it came from. The protocol also keeps each import as a
+//! separate protocol, because an import is proved in that form.
 
 use crate::parser;
 use crate::syntax::{Protocol, Source};
@@ -9,11 +10,11 @@ use anyhow::{Context, Result, anyhow};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The longest chain of imports. A longer one could overflow the stack.
+/// The maximum length of a chain of imports. A longer chain could overflow the stack.
 const DEPTH_MAX: usize = 64;
 
 impl Protocol {
-    /// Reads a protocol that imports nothing from its source.
+    /// Parses the source of a protocol that has no imports.
     ///
     /// # Errors
     ///
@@ -22,8 +23,8 @@ impl Protocol {
         Self::parse_with(source, &[])
     }
 
-    /// Reads a protocol from its source. `files` has the name and the source of each file that it may import, directly
-    /// or through another.
+    /// Parses the source of a protocol. `files` has the name and the source of each file that the
+    /// protocol may import, directly or indirectly.
     ///
     /// ```
     /// # use ringleader_proof::Protocol;
@@ -36,7 +37,7 @@ impl Protocol {
     ///
     /// # Errors
     ///
-    /// As [`Protocol::parse`], and if an import is missing or circular.
+    /// In the same cases as [`Protocol::parse`], and if an import is missing or circular.
     pub fn parse_with(source: &str, files: &[(&str, &str)]) -> Result<Self> {
         let find = |name: &str| {
             let file = files.iter().find(|it| it.0 == name).map(|it| it.1.to_owned());
@@ -49,7 +50,7 @@ impl Protocol {
     ///
     /// # Errors
     ///
-    /// As [`Protocol::parse_with`], and if a file cannot be read.
+    /// In the same cases as [`Protocol::parse_with`], and if a file cannot be read.
     pub fn read(path: &Path) -> Result<Self> {
         let read = |path: &Path| {
             std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
@@ -59,13 +60,13 @@ impl Protocol {
         Loader::new(&find).load("", &source).with_context(|| path.display().to_string())
     }
 
-    /// The names of the files that the protocol imports, directly or through another.
+    /// Returns the names of the files that the protocol imports, directly or indirectly.
     pub fn imports(&self) -> impl Iterator<Item = &str> {
         self.sources.iter().map(|it| &*it.name).filter(|it| **it != *self.file)
     }
 
-    /// Returns each file that the protocol imports, directly or through another, as a protocol of its own. A file comes
-    /// after the files that it imports.
+    /// Returns each file that the protocol imports, directly or indirectly, as a separate protocol.
+    /// A file comes after the files that it imports.
     pub(crate) fn imported(&self) -> Vec<&Self> {
         fn visit<'p>(protocol: &'p Protocol, found: &mut Vec<&'p Protocol>) {
             for import in &protocol.imports {
@@ -82,7 +83,7 @@ impl Protocol {
 }
 
 struct Loader<'a> {
-    /// Returns the source of the file with a name.
+    /// Returns the source of the named file.
     find: &'a dyn Fn(&str) -> Result<String>,
     loaded: Vec<Arc<Protocol>>,
     /// The files whose imports are being loaded.

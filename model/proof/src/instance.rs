@@ -1,29 +1,32 @@
-//! Instances of a protocol, in which a solver can find states: which sizes to try, and in which order.
+//! Instances of a protocol, which bound the sizes of its sorts so that a solver can find concrete
+//! states. This module defines which sizes to try, and in which order.
 
 use crate::syntax::{Expression, Meaning, Protocol, Sort, Symbol, Variable};
 use std::ops::RangeInclusive;
 
-/// The most elements of every sort at once, apart from those that constants name.
+/// The largest size that is tried for all sorts at once, not counting elements that constants name.
 pub(crate) const SIZE_MAX: u64 = 5;
-/// The most elements of one sort while the others are small.
+/// The largest size that is tried for one sort while the others are small.
 const SINGLE_SIZE_MAX: u64 = 10;
-/// How many elements of an infinite sort a counterexample shows.
+/// The number of elements of an infinite sort that a counterexample shows.
 const SHOWN: u64 = 6;
 
-/// The elements of one sort.
+/// The size of one sort in an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// The sort is uninterpreted, as in a proof.
     Any,
     Exactly(u64),
-    /// The solver chooses the size, so one question covers all combinations of the sizes of the sorts.
+    /// The solver chooses any size up to this bound, so one question covers all combinations of
+    /// sizes.
     AtMost(u64),
-    /// The natural numbers, for axioms that have no finite model. The solver chooses parameters below this number.
+    /// The sort is the natural numbers, which is needed for axioms that have no finite model. The
+    /// solver chooses parameters below the given number.
     Naturals(u64),
 }
 
 impl Extent {
-    /// How many elements have a name.
+    /// Returns the number of elements that have a name in the solver's script.
     pub(crate) fn named(self) -> u64 {
         match self {
             Self::Any => 0,
@@ -38,9 +41,10 @@ impl Extent {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Instance {
-    /// By sort.
+    /// The extent of each sort.
     pub(crate) extents: Vec<Extent>,
-    /// The constants that mean "plus one", as a function or as a relation. A solver does not find that meaning itself.
+    /// The constants that are interpreted as the successor function or relation. A solver does not
+    /// find that interpretation by itself.
     pub(crate) successors: Vec<usize>,
 }
 
@@ -71,12 +75,13 @@ impl Instance {
 }
 
 impl Protocol {
-    /// The sorts that are no enumerations.
+    /// Returns the sorts that are not enumerations.
     pub(crate) fn open_sorts(&self) -> impl Iterator<Item = usize> {
         (0..self.sorts.len()).filter(|&it| self.sorts[it].elements.is_empty())
     }
 
-    /// The elements that a sort may need beyond the usual bounds, because axioms can make its constants distinct.
+    /// Returns how many elements a sort may need beyond the usual bounds, because axioms can
+    /// require its constants to be distinct.
     pub(crate) fn allowance(&self, sort: usize) -> u64 {
         let is_element = |it: &&Symbol| {
             matches!(it.meaning, Meaning::Constant)
@@ -93,7 +98,7 @@ impl Protocol {
         Instance { extents: (0..self.sorts.len()).map(of).collect(), successors: Vec::new() }
     }
 
-    /// The instance in which each sort has up to so many elements.
+    /// Returns the instance in which each sort has at most `size` elements, plus its allowance.
     pub(crate) fn up_to(&self, size: u64) -> Instance {
         self.instance(|sort| Extent::AtMost(size + self.allowance(sort)))
     }
@@ -102,14 +107,15 @@ impl Protocol {
         sizes.map(|size| self.up_to(size)).collect()
     }
 
-    /// The instances in which one sort is large.
+    /// Returns the instances in which one sort is large and the others are small.
     pub(crate) fn lopsided(&self) -> Vec<Instance> {
         let large = |sort| Extent::AtMost(SINGLE_SIZE_MAX + self.allowance(sort));
         self.open_sorts().map(|sort| self.up_to(2).with(sort, large(sort))).collect()
     }
 
-    /// The instances in which the ordered sorts, or also the sorts with a function to themselves, are the natural
-    /// numbers. The other sorts have up to `size` elements.
+    /// Returns instances in which some sorts are the natural numbers: first only the ordered sorts,
+    /// and then also the sorts that have a function to themselves. The other sorts have at most
+    /// `size` elements.
     pub(crate) fn infinite(&self, size: u64) -> Vec<Instance> {
         let constants = |sort: usize, has_shape: fn(&[Sort], Sort) -> bool| {
             (0..self.symbols.len()).filter(move |&it| {

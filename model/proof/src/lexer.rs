@@ -1,28 +1,29 @@
-//! Splits a source into tokens, each with its place. A comment runs from `#` to the end of its line.
+//! Splits a source into tokens, each with its line and column. A comment runs from `#` to the end
+//! of its line.
 
 use anyhow::{Error, Result, anyhow};
 use std::fmt::Display;
 
-/// Longer ones come before their prefixes.
+/// The punctuation tokens. Each must come before any token that is a prefix of it.
 const PUNCTUATION: [&str; 20] = [
     "<->", ":=", "->", "==", "!=", "<=", ">=", "<", ">", "=", "!", "&", "|", "(", ")", "{", "}",
     ",", ".", ":",
 ];
 
-/// Operators of other languages, each with ours.
+/// Operators from other languages, each with its equivalent in this language, for error messages.
 const FOREIGN: [(&str, &str); 5] =
     [("<=>", "(a) == (b)"), ("==>", "->"), ("=>", "->"), ("&&", "&"), ("||", "|")];
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Token<'s> {
-    /// Empty at the end of the source.
+    /// The token's text, which is empty for the token that marks the end of the source.
     pub(crate) text: &'s str,
     line: usize,
     column: usize,
 }
 
 impl Token<'_> {
-    /// Returns an error that names this token's place.
+    /// Returns an error that gives this token's line and column.
     pub(crate) fn error(self, message: impl Display) -> Error {
         anyhow!("line {}, column {}: {message}", self.line, self.column)
     }
@@ -36,12 +37,13 @@ impl Token<'_> {
     }
 }
 
-/// Returns the tokens, and an empty one for the end.
+/// Splits a source into tokens, followed by an empty token that marks the end.
 pub(crate) fn tokens(source: &str) -> Result<Vec<Token<'_>>> {
     let source = source.strip_prefix('\u{feff}').unwrap_or(source);
     let mut tokens = Vec::new();
     for (line, text) in (1..).zip(source.lines()) {
-        // An editor may show a lone carriage return as a line break. A comment would then hide the claim after it.
+        // Reject a lone carriage return. An editor may show it as a line break, so a claim that
+        // seems to be on the next line could really be part of a comment.
         if let Some(column) = text.trim_end().chars().position(|it| it == '\r') {
             let place = Token { text: "", line, column: column + 1 };
             return Err(place.error("a line must end with LF or CRLF, not with CR alone"));

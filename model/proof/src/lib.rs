@@ -1,7 +1,9 @@
 //! A small language for abstract protocols. One source serves two purposes:
 //!
-//! * [`Protocol::prove`] has an SMT solver prove its invariants inductive, for any number of elements of each sort.
-//! * [`Protocol::step`] executes one of its actions, so that a test can hold each step of real code against it.
+//! * [`Protocol::prove`] uses an SMT solver to prove that the protocol's invariants are inductive,
+//!   for any number of elements of each sort.
+//! * [`Protocol::step`] executes one of the protocol's actions, so that a test can compare each
+//!   step of real code with the protocol.
 //!
 //! The language is many-sorted first-order logic, as in Ivy (Padon et al., PLDI 2016) and mypyvy (Wilcox et al., CAV
 //! 2024). `docs/guide/proofs.md` describes it.

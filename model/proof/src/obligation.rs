@@ -3,13 +3,14 @@
 //! The invariants hold initially, and each action preserves them. Lemmas and theorems follow from the invariants
 //! within one state, so the proof that an action preserves an invariant may assume them for the state before it.
 //!
-//! An imported file has a proof of its own, which carries over: more axioms and more guards only remove cases. So the
-//! importing file repeats an obligation only if it changes what the action assigns to the state that the invariant reads.
+//! An imported file has its own proof, which remains valid in the importing file, because further
+//! axioms and guards only remove cases. The importing file therefore repeats an obligation only if
+//! it adds an assignment, in that action, to state that the invariant reads.
 
 use crate::smt::Encoder;
 use crate::syntax::{Action, Claim, ClaimKind, Protocol, Target};
 
-/// One of the statements of which a proof consists.
+/// A proof obligation: one of the statements that together make up a proof.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Obligation<'p> {
@@ -18,7 +19,8 @@ pub struct Obligation<'p> {
 }
 
 impl Obligation<'_> {
-    /// The name: `initially.INVARIANT`, `ACTION.INVARIANT`, or that of a lemma, a theorem or a `reachable` query.
+    /// Returns the obligation's name: `initially.INVARIANT`, `ACTION.INVARIANT`, or the name of a
+    /// lemma, a theorem or a `reachable` query.
     #[must_use]
     pub fn name(&self) -> String {
         let claim = self.question.goal().map_or("", |it| &self.protocol.claims[it].name);
@@ -30,8 +32,9 @@ impl Obligation<'_> {
         }
     }
 
-    /// The solver's input in SMT-LIB. It is unsatisfiable exactly if the obligation holds. For a `reachable`
-    /// query, it is satisfiable if there is a run with up to three elements of each sort.
+    /// Returns the solver's input in SMT-LIB. The script is unsatisfiable if and only if the
+    /// obligation holds. For a `reachable` query, it is satisfiable if a run with at most three
+    /// elements of each sort reaches the target.
     #[must_use]
     pub fn script(&self) -> String {
         let instance = matches!(self.question, Question::Run(..)).then(|| self.protocol.up_to(3));
@@ -48,20 +51,21 @@ pub(crate) enum Question<'p> {
     Consecution(&'p Action, usize),
     /// Can the lemma or theorem with this index be false where the invariants hold?
     Consequence(usize),
-    /// Do the axioms allow a state with the invariants, in which this action is enabled?
+    /// Do the axioms allow a state that satisfies the invariants and in which this action is
+    /// enabled?
     Enabled(&'p Action),
     /// Can the claim with this index be false in any state at all?
     Substance(usize),
     /// Do the axioms have a model?
     Consistency,
-    /// Does a run of at most so many steps reach the target?
+    /// Does a run of at most this number of steps reach the target?
     Run(&'p Target, usize),
     /// Do the invariants allow a state in which the target's formula is true?
     Allowed(&'p Target),
 }
 
 impl<'p> Question<'p> {
-    /// The index of the claim in question.
+    /// Returns the index of the claim that the question is about, if any.
     pub(crate) fn goal(self) -> Option<usize> {
         match self {
             Self::Initiation(goal)
@@ -86,7 +90,8 @@ impl<'p> Question<'p> {
 }
 
 impl Protocol {
-    /// Whether the proof of one claim may assume another, without being circular.
+    /// Returns whether the proof of the claim `goal` may assume the claim `used` without becoming
+    /// circular.
     pub(crate) fn may_assume(&self, goal: usize, used: usize) -> bool {
         match self.claims[used].kind {
             ClaimKind::Axiom => false,
@@ -101,7 +106,8 @@ impl Protocol {
         (0..self.claims.len()).filter(move |&claim| is_meant(self.claims[claim].kind))
     }
 
-    /// The obligations of the protocol's own file. Those of the files that it imports are not among them.
+    /// Returns the obligations of the protocol's own file, excluding those of the files that it
+    /// imports.
     #[must_use]
     pub fn obligations(&self) -> Vec<Obligation<'_>> {
         let is_own = |claim: &usize| self.claims[*claim].file == self.file;
@@ -118,13 +124,15 @@ impl Protocol {
         questions.map(|question| Obligation { protocol: self, question }).collect()
     }
 
-    /// Returns the file of each assignment of an action to the state that a claim reads.
+    /// Finds the assignments of an action to state that a claim reads, and returns the file of
+    /// each.
     fn assigning_files<'p>(&self, action: &'p Action, claim: &Claim) -> Vec<&'p str> {
         let read = self.state_read_by(&claim.body);
         action.updates.iter().filter(|it| read.contains(&it.symbol)).map(|it| &*it.file).collect()
     }
 
-    /// Whether the proof of an import shows that an action with the assignments of these files preserves a claim.
+    /// Returns whether an import has already proved that this action preserves this claim, with the
+    /// relevant assignments coming from the same `files`.
     fn is_imported(&self, action: &str, claim: &str, files: &[&str]) -> bool {
         self.imports.iter().any(|import| {
             let action = import.actions.iter().find(|it| it.name == action);
@@ -133,7 +141,8 @@ impl Protocol {
         })
     }
 
-    /// The obligations of one action. It trivially preserves an invariant that reads nothing that it assigns.
+    /// Returns the obligations of one action. An invariant needs none if it reads no state that the
+    /// action assigns.
     pub(crate) fn consecutions<'p>(
         &'p self,
         action: &'p Action,
@@ -147,8 +156,9 @@ impl Protocol {
         invariants.filter(is_affected).map(move |claim| Question::Consecution(action, claim))
     }
 
-    /// The claims that a question assumes. An instance ignores `using` and omits what the invariants imply,
-    /// so that its counterexample satisfies all invariants.
+    /// Returns the claims that a question assumes. For an instance, `using` is ignored and all
+    /// invariants are assumed, so that a counterexample satisfies all of them. Lemmas and theorems
+    /// are then omitted, because the invariants imply them.
     pub(crate) fn assumptions(
         &self,
         question: Question<'_>,
@@ -163,7 +173,8 @@ impl Protocol {
             Question::Consecution(_, goal) | Question::Consequence(goal) if !is_instance => {
                 let is_preserved = at == goal && claim.kind == ClaimKind::Invariant;
                 let Claim { using, file, .. } = &self.claims[goal];
-                // The `using` of an imported invariant could not name the claims of the files after its own.
+                // An imported invariant may also assume the claims of later files, because its
+                // `using` had no way to name them.
                 let is_later = at > goal && claim.file != *file;
                 let is_named = is_later || using.as_ref().is_none_or(|it| it.contains(&at));
                 is_preserved || is_named && self.may_assume(goal, at)
@@ -178,7 +189,7 @@ impl Protocol {
             .map(|it| it.1)
     }
 
-    /// Says in words what is to be shown.
+    /// Describes the statement that a question is meant to establish.
     pub(crate) fn describe(&self, question: Question<'_>) -> String {
         let name = |claim: usize| &self.claims[claim].name;
         match question {

@@ -1,4 +1,4 @@
-//! Runs a proof: discharges the obligations, and weakens guards.
+//! Runs a proof by discharging its obligations, and tests whether the proof needs each guard.
 
 use crate::fragment::Quantifiers;
 use crate::instance::SIZE_MAX;
@@ -12,27 +12,34 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// A solver rarely refutes a quantified formula, so its first attempt is short, and small instances come next.
+/// The time limit for the solver's first attempt. It is short because a solver rarely refutes a
+/// quantified formula, so it is better to move on to a search of small instances.
 pub(crate) const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
-/// Large instances take long, so a second attempt comes before them.
+/// The time limit for the solver's second attempt, which comes before the slow search of large
+/// instances.
 const SECOND_ATTEMPT: Duration = Duration::from_secs(8);
-/// Most obligations are proved within this time, which spares them the search for a counterexample.
+/// The time limit for a quick attempt. Most obligations are proved within it, and then need no
+/// search for a counterexample.
 const GLANCE: Duration = Duration::from_millis(150);
-/// With how many different heuristics the solver tries.
+/// The number of different heuristics with which the solver is run.
 const ATTEMPTS: u32 = 3;
 
-/// How a proof ends.
+/// The outcome of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
     /// Every obligation is proved, and the proof is not vacuous.
     Holds,
-    /// An obligation is false, or the invariants rule out a state that is to be reachable.
+    /// An obligation is false, or the invariants rule out a state that should be reachable.
     Fails,
     /// The solver could neither prove nor refute an obligation, or its time ran out.
     Unknown,
-    /// The protocol claims nothing, its axioms have no small model, a result is true of every small state or
-    /// only of state that no action changes, or an action cannot happen.
+    /// The proof shows nothing, for one of these reasons:
+    ///
+    /// - The protocol makes no claim.
+    /// - Its axioms have no small model.
+    /// - A result is true of every small state, or concerns only state that no action changes.
+    /// - An action is never enabled.
     Vacuous,
 }
 
@@ -40,14 +47,16 @@ pub enum Verdict {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Proof {
-    /// How it ends.
+    /// The outcome of the proof.
     pub verdict: Verdict,
-    /// How many obligations it has, without those of imported files.
+    /// The number of obligations, excluding those of imported files.
     pub obligations: usize,
-    /// Why it does not hold, with a counterexample if a small one exists. Empty if it holds, except that the proof of a
-    /// single `reachable` query shows its run.
+    /// The reason why the proof does not hold, with a counterexample if a small one exists. Empty
+    /// if the proof holds, except that for a single `reachable` query it shows the run that was
+    /// found.
     pub explanation: String,
-    /// If a whole proof holds, the sizes that it covers in words: `for every size`, or which ones the axioms allow.
+    /// A description of the sizes that the proof covers: `for every size`, or the sizes that the
+    /// axioms allow. Set only if a whole proof holds.
     pub scope: String,
 }
 
@@ -68,8 +77,9 @@ pub struct Guard {
     pub verdict: Verdict,
 }
 
-/// Applies `work` to the items on several threads, and starts no further item after one has a result. Returns the
-/// result of the earliest item that has one, which does not depend on the threads.
+/// Applies `work` to the items on several threads, and starts no further item once one has produced
+/// a result. Returns the result of the earliest item that has one, so the outcome does not depend
+/// on thread timing.
 pub(crate) fn first_result<T: Sync, R: Send>(
     items: &[T],
     threads: usize,
@@ -94,7 +104,8 @@ pub(crate) fn first_result<T: Sync, R: Send>(
 }
 
 impl Obligation<'_> {
-    /// Proves this obligation alone. That assumes other claims, so it is only a part of a proof.
+    /// Proves only this obligation. It assumes other claims, so on its own it is not a complete
+    /// proof.
     ///
     /// # Errors
     ///
@@ -106,7 +117,8 @@ impl Obligation<'_> {
         Ok(Proof::new(1, self.discharge(solver)?.unwrap_or((Verdict::Holds, String::new()))))
     }
 
-    /// Returns a verdict with its explanation, unless the obligation is proved.
+    /// Tries to prove the obligation, unless the solver has proved it before. Returns `None` on
+    /// success, and otherwise a verdict with its explanation.
     fn discharge(&self, solver: &Solver) -> Result<Option<(Verdict, String)>> {
         let script = self.script();
         if solver.proved().contains(&script) {
@@ -119,8 +131,8 @@ impl Obligation<'_> {
 }
 
 impl Protocol {
-    /// Proves the invariants, lemmas and theorems for all sizes, first those of the imported files. Stops at the first
-    /// obligation that is not proved.
+    /// Proves the invariants, lemmas and theorems for all sizes, starting with those of the
+    /// imported files. Stops at the first obligation that is not proved.
     ///
     /// # Errors
     ///
@@ -138,7 +150,7 @@ impl Protocol {
         self.prove_assuming_imports(solver)
     }
 
-    /// Does what [`Protocol::prove`] does, but takes the proofs of the imported files for granted.
+    /// Works like [`Protocol::prove`], but assumes that the proofs of the imported files hold.
     ///
     /// # Errors
     ///
@@ -161,7 +173,8 @@ impl Protocol {
         Ok(proof)
     }
 
-    /// Returns a verdict with its explanation, unless the obligation is proved.
+    /// Tries to prove one obligation. Returns `None` on success, and otherwise a verdict with its
+    /// explanation.
     fn discharge(
         &self,
         solver: &Solver,
@@ -218,8 +231,9 @@ impl Protocol {
         })
     }
 
-    /// Drops each guard of the protocol's own file in turn, and repeats the obligations of its action. This is
-    /// meaningful once the proof holds.
+    /// Tests whether the proof needs each guard of the protocol's own file, by dropping the guards
+    /// one at a time and repeating the obligations of the guard's action. The result is meaningful
+    /// only if the proof holds.
     ///
     /// # Errors
     ///
@@ -236,7 +250,8 @@ impl Protocol {
         Ok(guards)
     }
 
-    /// Judges an action that probably breaks an invariant, and so looks for a small counterexample first.
+    /// Returns the verdict on the obligations of a weakened action. Such an action probably breaks
+    /// an invariant, so this looks for a small counterexample first.
     fn verdict_on(&self, solver: &Solver, action: &Action) -> Result<Verdict> {
         let mut obligations = Vec::new();
         for question in self.consecutions(action) {

@@ -10,7 +10,7 @@ use crate::syntax::{Action, ClaimKind, Protocol, Target};
 use anyhow::Result;
 
 impl Target {
-    /// The actions that a run may take at a step.
+    /// Returns the actions that a run may take at this step.
     pub(crate) fn choices<'p>(&self, protocol: &'p Protocol, step: usize) -> &'p [Action] {
         match self.actions.get(step) {
             Some(&action) => &protocol.actions[action..=action],
@@ -20,7 +20,8 @@ impl Target {
 }
 
 impl Protocol {
-    /// Says why no state satisfies a target. Axioms that contradict each other rule out every state.
+    /// Explains why no state satisfies a target. The cause may be that the axioms contradict each
+    /// other, which rules out every state.
     fn explain_unreachable(&self, solver: &Solver, name: &str) -> Result<(Verdict, String)> {
         if !self.claims.iter().any(|it| it.kind == ClaimKind::Axiom) {
             return Ok((
@@ -44,7 +45,8 @@ impl Protocol {
         })
     }
 
-    /// Looks for a run to a target. If there is one, the explanation can show it.
+    /// Searches for a run that reaches a target. If `shows_run` is true, the explanation shows the
+    /// run that was found.
     pub(crate) fn reach(
         &self,
         solver: &Solver,

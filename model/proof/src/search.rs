@@ -1,4 +1,4 @@
-//! Searches the instances of a protocol for one that answers a question with yes.
+//! Searches the instances of a protocol for one in which the answer to a question is yes.
 
 use crate::instance::{Extent, Instance, SIZE_MAX};
 use crate::obligation::Question;
@@ -9,16 +9,19 @@ use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time for one finite instance. Showing that a large instance has no answer can take much longer.
+/// The time limit for one finite instance. Proving that a large instance has no solution can take
+/// much longer than this.
 const TIME_LIMIT: Duration = Duration::from_secs(20);
-/// The time for an instance that is not finite. The solver finds its answer at once or never.
+/// The time limit for an infinite instance. It is short because the solver finds a solution either
+/// at once or never.
 const INFINITE_TIME_LIMIT: Duration = Duration::from_secs(2);
-/// An instance with more terms is left out, because its script alone would take too much time and memory.
+/// The maximum number of terms in an instance. A larger instance is skipped, because even building
+/// its script would take too much time and memory.
 const TERMS_MAX: u64 = 3_000_000;
-/// The instances up to this size take little time.
+/// The largest size for which instances are quick to solve.
 const SMALL: u64 = 3;
 
-/// The search for the instances of one question.
+/// A search through the instances of a protocol for one question.
 #[derive(Clone, Copy)]
 pub(crate) struct Search<'a> {
     pub(crate) protocol: &'a Protocol,
@@ -57,7 +60,8 @@ impl Search<'_> {
         self.solver.ask(&script, 0, if is_finite { TIME_LIMIT } else { INFINITE_TIME_LIMIT })
     }
 
-    /// Returns the values of terms in an instance that answers the question with yes.
+    /// Returns the values of these terms in the solver's model of an instance, or `None` if the
+    /// solver finds no model.
     pub(crate) fn values(
         &self,
         instance: &Instance,
@@ -76,8 +80,8 @@ impl Search<'_> {
         Ok(Some(terms.into_iter().zip(values).collect()))
     }
 
-    /// Returns the first of these instances that answers the question with yes. Each bound in the result is the size
-    /// that the solver has chosen.
+    /// Returns the first of these instances in which the answer to the question is yes. Each size
+    /// bound in the result is lowered to the size that the solver chose.
     pub(crate) fn first(
         &self,
         instances: impl IntoIterator<Item = Instance>,
@@ -120,7 +124,8 @@ impl Search<'_> {
         self.small()?.map_or_else(|| self.large(), |it| Ok(Some(it)))
     }
 
-    /// Makes each sort in turn as small as it can be, in an instance that [`Self::first`] has returned.
+    /// Shrinks an instance that [`Self::first`] has returned, by making each sort in turn as small
+    /// as possible.
     pub(crate) fn shrink(&self, mut instance: Instance) -> Result<Instance> {
         for sort in 0..instance.extents.len() {
             let extent = instance.extents[sort];

@@ -1,7 +1,8 @@
-//! Finds out which sizes the axioms allow. A proof says nothing about the others.
+//! Determines which sizes of the sorts the axioms allow. A proof says nothing about any other size.
 //!
-//! No program can decide this in general. So the report says "for every size" only with a proof: the sort has a model
-//! with one element, and no axiom can tell an element from its duplicate. Of any other sort, it tries some sizes.
+//! This is undecidable in general, so the report says "for every size" only if that is proved: the
+//! sort has a model with one element, and no axiom can distinguish an element from its duplicate.
+//! For any other sort, this module just tries a number of sizes.
 
 use crate::fragment::Quantifiers;
 use crate::instance::{Extent, SIZE_MAX};
@@ -17,18 +18,20 @@ use std::time::Duration;
 const ALWAYS_TRIED: u64 = 6;
 /// Every size up to this one is tried if the axioms seem to rule out some size.
 const TRIED_MAX: u64 = 12;
-/// One of these sizes is tried too: the first whose script has at most [`TERMS_MAX`] terms.
+/// The large sizes, of which one is tried as well: the first whose script has at most [`TERMS_MAX`]
+/// terms.
 const LARGE: [u64; 3] = [20, 12, 8];
 const TERMS_MAX: u64 = 100_000;
 const TIME_LIMIT: Duration = Duration::from_secs(3);
-/// The time for the question about all sorts together. Only a contradiction counts, and a solver finds a simple one at once.
+/// The time limit for the question about all sorts together. It is short because only a
+/// contradiction matters, and a solver finds a simple one at once.
 const TOGETHER_TIME_LIMIT: Duration = Duration::from_secs(1);
 
 /// What is known about the sizes of one sort.
 enum Sizes {
     All,
     AllThatWereTried,
-    /// In words, as in `1 to 3`.
+    /// Only some sizes are allowed. The string describes them, for example `1 to 3`.
     Some(String),
 }
 
@@ -39,7 +42,7 @@ struct Trial<'a> {
 }
 
 impl Protocol {
-    /// Says for which sizes a proof holds, as in `for every size`.
+    /// Describes the sizes for which a proof holds, for example `for every size`.
     pub(crate) fn scope(&self, solver: &Solver) -> Result<String> {
         let (mut limits, mut is_proved) = (Vec::new(), true);
         if self.claims.iter().any(|it| it.kind == ClaimKind::Axiom) {
@@ -67,8 +70,10 @@ impl Protocol {
         })
     }
 
-    /// Whether the solver proves that some sort has at most two elements in every model of the axioms. An axiom that ties two
-    /// sorts together can allow every size for each of them, as long as the other has a single element.
+    /// Returns whether the solver can prove that, in every model of the axioms, some sort has at
+    /// most two elements. Trying one sort at a time can miss this, because an axiom that ties two
+    /// sorts together may allow every size for either sort as long as the other has a single
+    /// element.
     fn limits_sorts_together(&self, solver: &Solver) -> Result<bool> {
         let binary = |operator, left, right| Expression::Binary(operator, Box::new([left, right]));
         let differ = |a, b| {
@@ -97,7 +102,8 @@ impl Protocol {
 }
 
 impl Trial<'_> {
-    /// Whether the axioms have a model in which a sort has this size, if the solver can tell.
+    /// Returns whether the axioms have a model in which a sort has this size, or `None` if the
+    /// solver cannot tell.
     fn allows(&self, sort: usize, size: u64) -> Result<Option<bool>> {
         let protocol = self.search.protocol;
         let mut others = vec![protocol.up_to(2)];
@@ -157,7 +163,7 @@ impl Trial<'_> {
     }
 }
 
-/// Writes ascending numbers as in `1 to 3` and `5`.
+/// Formats ascending numbers as ranges, such as `1 to 3` and `5`.
 fn ranges(numbers: &[u64]) -> Vec<String> {
     let show = |run: &[u64]| match run {
         [first, .., last] => format!("{first} to {last}"),

@@ -1,8 +1,8 @@
 //! Translates a question into SMT-LIB.
 //!
-//! For a proof, every `sort` is uninterpreted, so the answer holds for any number of elements, finite or not. For a
-//! counterexample, the sorts are those of an [`Instance`]. Every quantifier over a finite sort is then expanded, so the
-//! solver always decides a finite instance.
+//! For a proof, every `sort` is uninterpreted, so the answer holds for any number of elements,
+//! finite or infinite. For a counterexample, the sorts have the sizes of an [`Instance`]. Every
+//! quantifier over a finite sort is then expanded, so a finite instance is always decidable.
 
 use crate::instance::{Extent, Instance};
 use crate::obligation::Question;
@@ -10,13 +10,13 @@ use crate::syntax::{
     Action, Claim, Expression, Meaning, Operator, Protocol, Sort, Symbol, Target, Variable, tuples,
 };
 
-/// Which state an expression is about: the one after so many steps.
+/// The state that an expression refers to, identified by the number of steps that precede it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(usize);
 
 impl Moment {
     pub(crate) const BEFORE: Self = Self(0);
-    /// After the action, or initially if there is no action.
+    /// The state after the action, or the initial state if the question has no action.
     pub(crate) const AFTER: Self = Self(1);
 }
 
@@ -26,25 +26,26 @@ pub(crate) struct Encoder<'a> {
     lines: Vec<String>,
 }
 
-/// The second line of a script with natural numbers.
+/// The second line of any script that uses natural numbers.
 const ARITHMETIC: &str = "(set-logic ALL)";
 
 pub(crate) fn has_arithmetic(script: &str) -> bool {
     script.lines().nth(1) == Some(ARITHMETIC)
 }
 
-/// Returns `(head argument ...)`, or the head alone without arguments.
+/// Returns `(head argument ...)`, or just the head if there are no arguments.
 pub(crate) fn call(head: &str, arguments: impl IntoIterator<Item = String>) -> String {
     let arguments: Vec<String> = arguments.into_iter().collect();
     if arguments.is_empty() { head.to_owned() } else { format!("({head} {})", arguments.join(" ")) }
 }
 
-/// Joins formulas by `and` or `or`, whose neutral element is `unit`.
+/// Joins formulas with `and` or `or`. `unit` is the connective's neutral element.
 fn join(connective: &str, unit: &str, formulas: impl IntoIterator<Item = String>) -> String {
     call(connective, [unit.to_owned(), unit.to_owned()].into_iter().chain(formulas))
 }
 
-/// The solver's name of a symbol. A name in a source has no dot, so these never collide with the solver's own.
+/// Returns a symbol's name in the script. The result contains a dot, which a name in a source
+/// cannot, so it never collides with the solver's own names.
 pub(crate) fn symbol_name(symbol: &Symbol, moment: Moment) -> String {
     match (&symbol.meaning, moment.0) {
         (Meaning::Constant, _) | (_, 0) => format!("before.{}", symbol.name),
@@ -53,22 +54,23 @@ pub(crate) fn symbol_name(symbol: &Symbol, moment: Moment) -> String {
     }
 }
 
-/// The solver's name of the fact that a run takes an action at a step.
+/// Returns the name of the Boolean constant which says that a run takes this action at this step.
 pub(crate) fn takes(action: &Action, step: usize) -> String {
     format!("takes.{step}.{}", action.name)
 }
 
-/// The role of that action's parameters, for [`chosen`].
+/// Returns the `role` to pass to [`chosen`] for the parameters of this action at this step.
 pub(crate) fn parameter_role(action: &Action, step: usize) -> String {
     format!("parameter.{step}.{}", action.name)
 }
 
-/// The solver's names of an action's parameters, or of a goal's variables.
+/// Returns the names in the script for an action's parameters or a goal's variables.
 pub(crate) fn chosen(role: &str, variables: &[Variable]) -> Vec<String> {
     variables.iter().map(|it| format!("{role}.{}", it.name)).collect()
 }
 
-/// The solver's name of an element of a finite instance. It ends with the element's number.
+/// Returns the name in the script for an element of a finite sort. The name ends with the element's
+/// number.
 pub(crate) fn element(sort: Sort, number: u64) -> String {
     match sort {
         Sort::Bool => (number == 1).to_string(),
@@ -76,13 +78,14 @@ pub(crate) fn element(sort: Sort, number: u64) -> String {
     }
 }
 
-/// The solver's name of the fact that an [`Extent::AtMost`] has the element with this number. It always has the element 0.
+/// Returns the name of the Boolean constant which says that a sort with an [`Extent::AtMost`] has
+/// the element with this number. Element 0 always exists.
 pub(crate) fn has_element(sort: usize, number: u64) -> String {
     format!("has.{sort}.{number}")
 }
 
 impl<'a> Encoder<'a> {
-    /// Returns a script that is satisfiable exactly if the answer to the question is yes.
+    /// Returns a script that is satisfiable if and only if the answer to the question is yes.
     pub(crate) fn script(
         protocol: &'a Protocol,
         question: Question<'_>,
@@ -152,7 +155,8 @@ impl<'a> Encoder<'a> {
         self.instance.map_or(Extent::Any, |it| it.extent(sort))
     }
 
-    /// Returns the condition that a term is an element of its sort, if the solver's sort has other values too.
+    /// Returns the condition that a term is an element of its sort. Returns `None` if the solver's
+    /// sort has no other values, so that no condition is needed.
     fn is_element(&self, term: &str, sort: Sort) -> Option<String> {
         match (sort, self.extent(sort)) {
             (Sort::Declared(index), Extent::AtMost(bound @ 2..)) => {
@@ -224,7 +228,8 @@ impl<'a> Encoder<'a> {
         names.iter().zip(variables).map(binder).collect::<Vec<_>>().join(" ")
     }
 
-    /// Declares a symbol without a meaning, or defines it by a body over the parameters that [`chosen`] names.
+    /// Declares an uninterpreted symbol or, if `body` is given, defines the symbol. The body refers
+    /// to the parameters by the names from [`chosen`].
     fn declare(&mut self, symbol: &Symbol, moment: Moment, body: Option<String>) {
         let (name, result) = (symbol_name(symbol, moment), self.sort(symbol.result));
         let place = chosen("at", &symbol.parameters);
@@ -255,7 +260,8 @@ impl<'a> Encoder<'a> {
         self.expression(body, &mut chosen("at", &symbol.parameters), moment)
     }
 
-    /// Declares a symbol in the first state, which is an initial state or an arbitrary one.
+    /// Declares a symbol in the first state, which is an initial state if `is_initial` is true and
+    /// an arbitrary state otherwise.
     fn declare_before(&mut self, index: usize, is_initial: bool) {
         let symbol = &self.protocol.symbols[index];
         let body = match &symbol.meaning {
@@ -290,8 +296,9 @@ impl<'a> Encoder<'a> {
         self.declare(symbol, Moment::AFTER, body);
     }
 
-    /// Wraps the assignments of an action around the value of a `state`. With a step of a run, they count only if the
-    /// run takes the action at that step.
+    /// Returns the value of a `state` symbol after an action, by wrapping its old value in one
+    /// conditional for each assignment. If `step` is given, the assignments apply only if the run
+    /// takes the action at that step.
     fn updated(
         &self,
         (index, mut value): (usize, String),
@@ -316,8 +323,8 @@ impl<'a> Encoder<'a> {
         value
     }
 
-    /// Declares the state after one more step of a run. Unless the target names the step's action, the step takes any
-    /// action or none.
+    /// Declares the state after one more step of a run. Unless the target names the step's action,
+    /// the step may take any action or none.
     fn take_step(&mut self, target: &Target, step: usize) {
         let (protocol, next) = (self.protocol, Moment(step + 1));
         let actions = target.choices(protocol, step);
@@ -369,8 +376,9 @@ impl<'a> Encoder<'a> {
         names
     }
 
-    /// Asserts that a claim is false for some values. If the claim has a measure, it holds for all smaller values: an
-    /// ordered sort is well-founded, so a claim that fails has a least counterexample.
+    /// Asserts that a claim is false for some values. If the claim has a measure, also asserts that
+    /// it holds for all smaller values. That is sound because an ordered sort is well-founded, so a
+    /// claim that fails has a least counterexample.
     fn refute(&mut self, claim: &Claim, moment: Moment) {
         let mut witness = self.choose("witness", &claim.variables);
         self.assert(&format!("(not {})", self.expression(&claim.body, &mut witness, moment)));

@@ -12,18 +12,20 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The versions are pinned, because the time that a proof takes depends on a solver's heuristics.
+/// The z3 package. Solver versions are pinned, because the time that a proof takes depends on the
+/// solver's heuristics.
 const Z3: &str = "z3-solver==5.5.0.0";
 const CVC5: &str = "cvc5==1.4.2";
 
-/// How long a solver may exceed its own time limit, which it does not notice in every phase.
+/// How long a solver may exceed its time limit before it is killed. A solver does not check that
+/// limit in every phase.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// An SMT solver. It remembers what it has proved, so a file that several protocols import is proved once.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Solver {
-    /// z3 itself, or the Python that has cvc5.
+    /// The program to run: either z3 itself, or a Python interpreter with cvc5 installed.
     program: PathBuf,
     is_cvc5: bool,
     pub(crate) time_limit: Duration,
@@ -32,17 +34,18 @@ pub struct Solver {
     proved: Arc<Mutex<HashSet<String>>>,
 }
 
-/// What a solver says about a script.
+/// A solver's answer for a script.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
-    /// With the output of the commands after `check-sat`.
+    /// The script is satisfiable. The string is the output of the commands after `check-sat`.
     Satisfiable(String),
     Unsatisfiable,
     Unknown,
 }
 
 impl Solver {
-    /// Returns z3. Unless an earlier call has done so, installs it into a Python environment below `directory`.
+    /// Returns a solver that runs z3. Installs z3 into a Python environment under `directory`,
+    /// unless an earlier call has done so.
     ///
     /// # Errors
     ///
@@ -51,7 +54,7 @@ impl Solver {
         Ok(Self::z3_at(install(directory, Z3)?.join("z3")))
     }
 
-    /// Returns cvc5, which it installs as [`Solver::z3`] does.
+    /// Returns a solver that runs cvc5, which is installed in the same way as by [`Solver::z3`].
     ///
     /// # Errors
     ///
@@ -60,7 +63,7 @@ impl Solver {
         Ok(Self { is_cvc5: true, ..Self::z3_at(install(directory, CVC5)?.join("python")) })
     }
 
-    /// Returns a z3 that is installed already.
+    /// Returns a solver that runs an existing z3 program.
     pub fn z3_at(program: impl Into<PathBuf>) -> Self {
         let threads = thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -79,13 +82,14 @@ impl Solver {
         Self { time_limit, ..self }
     }
 
-    /// Sets when all work ends. A proof that has not finished by then is [`Unknown`](crate::Verdict::Unknown).
+    /// Sets a deadline for all work. A proof that has not finished by then is
+    /// [`Unknown`](crate::Verdict::Unknown).
     #[must_use]
     pub fn deadline(self, deadline: Instant) -> Self {
         Self { deadline: Some(deadline), ..self }
     }
 
-    /// Whether the deadline has passed.
+    /// Returns whether the deadline has passed.
     #[must_use]
     pub fn is_out_of_time(&self) -> bool {
         self.time_left().is_zero()
@@ -101,12 +105,12 @@ impl Solver {
         Self { threads: threads.max(1), ..self }
     }
 
-    /// The scripts of the obligations that this solver has proved.
+    /// Returns the scripts of the obligations that this solver has proved.
     pub(crate) fn proved(&self) -> MutexGuard<'_, HashSet<String>> {
         self.proved.lock().expect("no thread panics while it holds the lock")
     }
 
-    /// Runs a script. Each `attempt` uses other heuristics.
+    /// Runs a script. Each value of `attempt` selects different heuristics.
     pub(crate) fn ask(&self, script: &str, attempt: u32, time_limit: Duration) -> Result<Answer> {
         if self.is_out_of_time() {
             return Ok(Answer::Unknown);
@@ -122,7 +126,7 @@ impl Solver {
             command.args([
                 "-in",
                 &format!("-t:{milliseconds}"),
-                // This limit ends z3 even if the program that has started it is killed.
+                // This hard limit ends z3 even if our own process is killed.
                 &format!("-T:{}", milliseconds / 1_000 + u128::from(GRACE.as_secs())),
                 &format!("smt.random_seed={attempt}"),
             ]);
@@ -135,7 +139,7 @@ impl Solver {
         let mut child = child.with_context(|| format!("cannot start the solver {name}"))?;
         let mut input = child.stdin.take().context("the solver has no standard input")?;
         let script = script.to_owned();
-        // A solver that stops reading has failed, and its output says why.
+        // Ignore write errors. A solver that stops reading has failed, and its output says why.
         thread::spawn(move || input.write_all(script.as_bytes()));
         let (output, errors) = (read_all(child.stdout.take()), read_all(child.stderr.take()));
         let Ok(said) = output.recv_timeout(time_limit.saturating_add(GRACE).min(self.time_left()))
@@ -145,7 +149,8 @@ impl Solver {
             return Ok(Answer::Unknown);
         };
         let (said, status) = (said?, child.wait()?);
-        // An error in the script is printed before the answer, so only the first line can be one.
+        // Accept an answer only on the first line, because the solver prints any errors in the
+        // script before its answer.
         let (answer, rest) = said.split_once('\n').unwrap_or((&said, ""));
         match answer.split(' ').next().unwrap_or_default() {
             "sat" => Ok(Answer::Satisfiable(rest.to_owned())),
@@ -159,7 +164,7 @@ impl Solver {
     }
 }
 
-/// Reads a pipe to its end on a thread of its own, so that the caller can stop waiting.
+/// Reads a pipe to its end on a separate thread, so that the caller can stop waiting.
 fn read_all(pipe: Option<impl Read + Send + 'static>) -> Receiver<io::Result<String>> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
@@ -170,7 +175,8 @@ fn read_all(pipe: Option<impl Read + Send + 'static>) -> Receiver<io::Result<Str
     receiver
 }
 
-/// Installs a package into an environment of its own, and returns the directory of that environment's programs.
+/// Installs a package into its own Python environment, and returns the directory of that
+/// environment's programs.
 fn install(directory: &Path, package: &str) -> Result<PathBuf> {
     let environment = directory.join(package.replace("==", "-"));
     let (programs, marker) = (environment.join("bin"), environment.join("installed"));

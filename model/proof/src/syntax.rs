@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The most parameters of a `state`.
+/// The maximum number of parameters of a `state` symbol.
 pub(crate) const ARITY_MAX: usize = 4;
 
 /// An abstract protocol with its invariants and theorems.
@@ -19,7 +19,7 @@ pub struct Protocol {
     pub(crate) file: File,
     /// The files whose declarations the protocol holds, in the order of those declarations.
     pub(crate) sources: Vec<Source>,
-    /// The files that its own file imports directly.
+    /// The files that the protocol's own file imports directly.
     pub(crate) imports: Vec<Arc<Self>>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct DeclaredSort {
 }
 
 impl DeclaredSort {
-    /// The size of an enumeration.
+    /// Returns the size of the sort if it is an enumeration.
     pub(crate) fn fixed_size(&self) -> Option<u64> {
         (!self.elements.is_empty()).then_some(self.elements.len() as u64)
     }
@@ -72,11 +72,11 @@ pub(crate) struct Symbol {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Meaning {
-    /// It never changes, and only axioms constrain it.
+    /// The symbol never changes, and only axioms constrain it.
     Constant,
-    /// Actions change it. Without an initial value, it begins with any.
+    /// Actions change the symbol. Without an initial value, it may start with any value.
     State(Option<Expression>),
-    /// It abbreviates this expression.
+    /// The symbol is an abbreviation of this expression.
     Definition(Expression),
 }
 
@@ -85,7 +85,7 @@ pub(crate) enum Expression {
     Literal(bool),
     /// The least element of the ordered sort with this index.
     Zero(usize),
-    /// An element of the enumeration with this index, by its number.
+    /// An element of an enumeration, given by the index of the sort and the number of the element.
     Element(usize, u64),
     /// A position among the variables in scope, counted from the outermost.
     Variable(usize),
@@ -111,7 +111,7 @@ impl Expression {
         }
     }
 
-    /// The variables of a quantifier. Any other expression has none.
+    /// Returns the variables that a quantifier binds. The list is empty for any other expression.
     pub(crate) fn bound(&self) -> &[Variable] {
         if let Self::Forall(variables, _) | Self::Exists(variables, _) = self {
             variables
@@ -120,7 +120,7 @@ impl Expression {
         }
     }
 
-    /// Whether the variable at this position of the scope occurs.
+    /// Returns whether the expression mentions the variable at this position of the scope.
     pub(crate) fn mentions(&self, position: usize) -> bool {
         matches!(self, Self::Variable(at) if *at == position)
             || self.operands().iter().any(|it| it.mentions(position))
@@ -142,7 +142,8 @@ pub(crate) struct Action {
     pub(crate) name: String,
     pub(crate) parameters: Vec<Variable>,
     pub(crate) guards: Vec<Requirement>,
-    /// All of them read the state before the action. Where two assign the same place, the later one counts.
+    /// The action's assignments, all of which read the state before the action. If two assign to
+    /// the same symbol and arguments, the later one wins.
     pub(crate) updates: Vec<Update>,
 }
 
@@ -154,7 +155,8 @@ pub(crate) struct Requirement {
     pub(crate) file: File,
 }
 
-/// `forall variables. symbol(arguments) := value`. Each variable is one of the arguments.
+/// An assignment of the form `forall variables. symbol(arguments) := value`. Each variable must
+/// appear as one of the arguments.
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
     pub(crate) variables: Vec<Variable>,
@@ -165,7 +167,7 @@ pub(crate) struct Update {
 }
 
 impl Update {
-    /// Returns, for each of the variables, the component of the assigned place that it stands for.
+    /// Returns the position of each of the assignment's variables among its arguments.
     pub(crate) fn components(&self, action: &Action) -> impl Iterator<Item = usize> {
         (action.parameters.len()..).take(self.variables.len()).map(|position| {
             let is_variable =
@@ -180,7 +182,7 @@ impl Update {
 pub(crate) struct Target {
     pub(crate) name: String,
     pub(crate) formula: Expression,
-    /// The most steps of the run.
+    /// The maximum number of steps in the run.
     pub(crate) steps: usize,
     /// The action of each step, as an index into [`Protocol::actions`]. Empty if the solver chooses them.
     pub(crate) actions: Vec<usize>,
@@ -194,45 +196,47 @@ pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) variables: Vec<Variable>,
     pub(crate) body: Expression,
-    /// The proof may assume the claim wherever these expressions are lexicographically smaller. Each comes with the
-    /// index of its ordered sort.
+    /// The measure for a proof by induction. The proof may assume the claim for all values at which
+    /// these expressions are lexicographically smaller. Each expression comes with the index of its
+    /// ordered sort.
     pub(crate) measure: Vec<(Expression, usize)>,
-    /// The only invariants, lemmas and theorems that the proof assumes, as indexes into [`Protocol::claims`].
+    /// If set, the only invariants, lemmas and theorems that the proof may assume, as indexes into
+    /// [`Protocol::claims`].
     pub(crate) using: Option<Vec<usize>>,
     pub(crate) file: File,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClaimKind {
-    /// It is assumed, and mentions no state.
+    /// A claim that is assumed without proof. It must not mention any state.
     Axiom,
-    /// It holds initially, and every action preserves it.
+    /// A claim that holds initially, and that every action preserves.
     Invariant,
-    /// It follows from the invariants, and from earlier lemmas and theorems.
+    /// A claim that follows from the invariants, and from earlier lemmas and theorems.
     Lemma,
-    /// A lemma that the report names.
+    /// A lemma that the report lists as a result.
     Theorem,
 }
 
 impl Protocol {
-    /// The names of the actions, with the imported ones.
+    /// Returns the names of the actions, including the imported ones.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
         self.actions.iter().map(|action| action.name.as_str())
     }
 
-    /// The names of the theorems, or of the invariants if there is no theorem. Imported claims are left out,
-    /// unless the file itself claims nothing.
+    /// Returns the names of the theorems, or of the invariants if there is no theorem. Imported
+    /// claims are included only if the protocol's own file has neither.
     #[must_use]
     pub fn results(&self) -> Vec<&str> {
         self.result_indexes().map(|it| self.claims[it].name.as_str()).collect()
     }
 
-    /// The names of the `reachable` queries of the protocol's own file.
+    /// Returns the names of the `reachable` queries in the protocol's own file.
     pub fn targets(&self) -> impl Iterator<Item = &str> {
         self.targets.iter().filter(|it| it.file == self.file).map(|it| it.name.as_str())
     }
 
-    /// The positions of [`Self::results`] among the claims.
+    /// Returns the positions of [`Self::results`] among the claims.
     pub(crate) fn result_indexes(&self) -> impl Iterator<Item = usize> {
         let of = |kind: ClaimKind, is_own: bool| {
             let is_meant = move |it: &Claim| it.kind == kind && (it.file == self.file) == is_own;
@@ -251,13 +255,13 @@ impl Protocol {
         }
     }
 
-    /// The name of an element, if its sort is an enumeration.
+    /// Returns the name of an element, if its sort is an enumeration.
     pub(crate) fn element_name(&self, sort: Sort, number: u64) -> Option<&str> {
         let Sort::Declared(sort) = sort else { return None };
         self.sorts[sort].elements.get(usize::try_from(number).ok()?).map(String::as_str)
     }
 
-    /// Returns the `state` symbols that an expression reads, also through definitions.
+    /// Returns the `state` symbols that an expression reads, directly or through definitions.
     pub(crate) fn state_read_by(&self, expression: &Expression) -> BTreeSet<usize> {
         let (mut read, mut open) = (BTreeSet::new(), vec![expression]);
         while let Some(expression) = open.pop() {

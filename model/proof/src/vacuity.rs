@@ -1,4 +1,5 @@
-//! Recognizes a proof that holds only because its protocol says nothing or does nothing.
+//! Detects a vacuous proof: one that holds only because its protocol claims nothing or does
+//! nothing.
 
 use crate::instance::SIZE_MAX;
 use crate::obligation::Question;
@@ -10,19 +11,21 @@ use crate::syntax::{Action, Claim, ClaimKind, Expression, Meaning, Operator, Pro
 use anyhow::Result;
 use std::time::Duration;
 
-/// The time for one question about a conjecture. A solver rarely refutes a quantified formula, so each false
-/// conjecture may cost this once.
+/// The time limit for one question about a conjecture. A solver rarely refutes a quantified
+/// formula, so each false conjecture may use up this time once.
 const TIME_LIMIT: Duration = Duration::from_millis(300);
 
 impl Protocol {
-    /// Says why a proof whose obligations hold is vacuous, if it is.
+    /// Returns the reason why a proof is vacuous, or `None` if it is not. Call this only once all
+    /// obligations hold.
     pub(crate) fn vacuity(&self, solver: &Solver) -> Result<Option<String>> {
         if self.results().is_empty() || self.actions.is_empty() {
             return Ok(Some(
                 "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
             ));
         }
-        // A theorem about constants alone has to follow from the axioms.
+        // Skip theorems that read no state. They must follow from the axioms alone, so it is no
+        // defect that they rule out no state.
         let reads_state = |claim: &usize| !self.state_read_by(&self.claims[*claim].body).is_empty();
         let is_invariant = |claim: &usize| self.claims[*claim].kind == ClaimKind::Invariant;
         let results: Vec<usize> =
@@ -60,8 +63,9 @@ impl Protocol {
 
     /// Returns the conjectures that are inductive together with the protocol's invariants.
     ///
-    /// This assumes all of them, and drops each for which induction fails, until the rest is inductive (the Houdini
-    /// algorithm). `rules_out` says whether some conjectures make an action impossible.
+    /// This is the Houdini algorithm: assume all conjectures, and repeatedly drop those for which
+    /// induction fails, until the rest are inductive. `rules_out` says whether a set of conjectures
+    /// makes an action impossible.
     fn inductive(
         &self,
         solver: &Solver,
@@ -91,11 +95,12 @@ impl Protocol {
         }
     }
 
-    /// Returns invariants of which each would show that an action is never enabled.
+    /// Returns candidate invariants, any one of which would show that an action is never enabled.
     fn reasons_to_be_dead(&self, action: &Action) -> Vec<Claim> {
         let guards = || action.guards.iter().map(|it| it.formula.clone());
         let both = |left, right| Expression::Binary(Operator::And, Box::new([left, right]));
-        // "The flag is never set" is often inductive where "the guards are never all true" is not.
+        // Also try each flag on its own, because "the flag is never set" is often inductive when
+        // "the guards are never all true" is not.
         let flags =
             guards().filter(|it| action.guards.len() > 1 && matches!(it, Expression::Apply(..)));
         let never = |condition| {
@@ -104,10 +109,11 @@ impl Protocol {
         guards().reduce(both).into_iter().chain(flags).map(never).collect()
     }
 
-    /// Returns the names of the actions that are disabled initially, and that no other action can enable.
+    /// Returns the names of the *dead* actions, which are disabled initially and which no other
+    /// action can enable.
     ///
-    /// The invariants may allow a state that enables such an action, although no run reaches that state. Every action
-    /// in the result is dead, but a dead action may be missing.
+    /// An action can be dead even if the invariants allow a state that enables it, because no run
+    /// may reach that state. Every action in the result is dead, but the result may be incomplete.
     fn dead_actions(&self, solver: &Solver) -> Result<Vec<&str>> {
         let is_dead =
             |reasons: &[Claim], action: &Action| reasons.iter().any(|it| it.name == dead(action));
@@ -116,10 +122,12 @@ impl Protocol {
         Ok(self.actions.iter().filter(|it| is_dead(&reasons, it)).map(|it| &*it.name).collect())
     }
 
-    /// Explains the first of these claims that holds only because some state always has its initial value.
+    /// Finds the first of these claims that holds only because some state symbol never changes from
+    /// its initial value, and returns an explanation.
     ///
-    /// A flag that records a violation keeps its value too, but thanks to the guards and the invariants. So only the
-    /// state counts that no assignment would change even without them.
+    /// A flag that records a violation never changes either, but only because of the guards and the
+    /// invariants, so a claim about it is not vacuous. A symbol therefore counts as unchanging only
+    /// if no assignment would change it even without the guards and the invariants.
     fn untouched(&self, solver: &Solver, results: &[usize]) -> Result<Option<String>> {
         let mut unguarded = Self { claims: Vec::new(), imports: Vec::new(), ..self.clone() };
         unguarded.actions.iter_mut().for_each(|it| it.guards.clear());
@@ -156,7 +164,8 @@ impl Protocol {
     }
 }
 
-/// The name of the conjectures that an action is dead. No claim in a source can have that name.
+/// Returns the name for the conjectures that an action is dead. The name contains spaces, so no
+/// claim in a source can have it.
 fn dead(action: &Action) -> String {
     format!("{} is dead", action.name)
 }

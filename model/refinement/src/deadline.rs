@@ -1,4 +1,4 @@
-//! `--time-limit`: ends a run wherever it is.
+//! Implements `--time-limit`, which ends a run at whatever point it has reached.
 
 use crate::report::{Row, Verdict};
 use anyhow::Result;
@@ -6,12 +6,13 @@ use ringleader_proof::Solver;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-/// The time after the deadline in which a proof ends its solvers, and reports where it has stopped.
+/// The extra time after the deadline for a proof to stop its solvers and report how far it got.
 const GRACE: Duration = Duration::from_millis(500);
-/// The stack of the thread that does the work, which is that of a main thread.
+/// The stack size of the worker thread, which matches that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
 
-/// The end of a run and its time limit, if it has one.
+/// The instant at which a run must end, and the length of its time limit. `None` if there is no
+/// limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline(Option<(Instant, Duration)>);
 
@@ -29,7 +30,8 @@ impl Deadline {
         self.left().is_some_and(|it| it.is_zero())
     }
 
-    /// Lets one run of the solver take all the time that is left.
+    /// Applies the deadline to a solver, and lets a single run of the solver take all the remaining
+    /// time.
     pub(crate) fn limit(self, solver: Solver) -> Solver {
         match self.0 {
             Some((end, limit)) => solver.time_limit(limit).deadline(end),
@@ -37,7 +39,7 @@ impl Deadline {
         }
     }
 
-    /// The last row of a run that the deadline has ended.
+    /// Returns the final row of the report for a run that hit the deadline.
     pub(crate) fn row(self) -> Row {
         let seconds = self.0.map_or(0, |it| it.1.as_secs());
         Row {
@@ -49,8 +51,8 @@ impl Deadline {
         }
     }
 
-    /// Does some work on a thread of its own, and reports its rows until the deadline. The caller must then exit,
-    /// because the thread may still be running.
+    /// Runs `work` on a separate thread, and reports its rows until it finishes or the deadline
+    /// passes. The caller must then exit the process, because the thread may still be running.
     pub(crate) fn run(
         self,
         work: impl FnOnce(&mut dyn FnMut(Row) -> Result<()>) -> Result<()> + Send + 'static,

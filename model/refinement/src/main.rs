@@ -61,7 +61,8 @@ struct Arguments {
     /// Take the proofs of imported files for granted. This saves time while you work on a file.
     #[arg(long, requires = "files")]
     assume_imports: bool,
-    /// Prove only these obligations: `ACTION.INVARIANT`, `initially.INVARIANT`, or all those of an action or a claim.
+    /// Prove only these obligations: `ACTION.INVARIANT`, `initially.INVARIANT`, or the name of an
+    /// action or a claim for all of its obligations.
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["guards", "refinement", "only", "recordings", "mutant"])]
     obligation: Vec<String>,
     /// Print the names of the obligations, and prove nothing.
@@ -73,10 +74,11 @@ struct Arguments {
     /// Check only the refinement, which needs no solver.
     #[arg(long)]
     refinement: bool,
-    /// Run only these checks of the refinement, also for --mutant.
+    /// Run only these refinement checks. Also applies to --mutant.
     #[arg(long, value_enum, value_name = "CHECK", value_delimiter = ',', conflicts_with_all = ["files", "proofs", "refinement", "recordings"])]
     only: Vec<Part>,
-    /// Check only that a real cluster has refined Raft. Takes its full flight recordings, or their directories.
+    /// Check only that a real cluster's run refines Raft, given its full flight recordings or their
+    /// directories.
     #[arg(long, value_name = "PATH", num_args = 1..)]
     recordings: Vec<PathBuf>,
     /// Apply each of these mutants (file names in model/mutants), and expect the refinement to break. Needs a checkout.
@@ -86,7 +88,8 @@ struct Arguments {
     solver: proofs::Choice,
     #[command(flatten)]
     bounds: Bounds,
-    /// End the whole run after so many seconds, as void. Without this, each run of the solver has a minute.
+    /// Stop the whole run after this many seconds, with the verdict void. Without this option, each
+    /// run of the solver is limited to a minute.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     time_limit: Option<u64>,
     /// The number of threads [default: one for each core].
@@ -145,7 +148,7 @@ impl Arguments {
             return Ok(ExitCode::from(BROKEN));
         }
         let killed = rows.iter().filter(|row| row.verdict == Verdict::Violated).count();
-        // One surviving mutant must not hide behind the others.
+        // The run is void if any mutant survived, however many others were killed.
         let verdict = if killed < self.mutant.len() { Verdict::Void } else { overall(&rows) };
         let seconds = started.elapsed().as_secs_f64();
         say(&if self.json {
@@ -164,7 +167,8 @@ impl Arguments {
             return Ok(None);
         }
         let protocols = self.protocols()?;
-        // The author of a file can act on a warning. Whoever checks Ringleader's own proofs cannot.
+        // Warn only about files that the user has named. A user who checks Ringleader's own proofs
+        // could not act on a warning.
         for (file, (_, protocol)) in self.files.iter().zip(&protocols) {
             if let Some(warning) = protocol.warning().filter(|_| self.obligation.is_empty()) {
                 remark(&format!("warning: {}: {warning}\n", file.display()));
@@ -199,10 +203,11 @@ impl Arguments {
         self.parts().into_iter().try_for_each(|part| report(part.check(self.bounds, threads)))
     }
 
-    /// The checks of the refinement to run.
+    /// Returns the refinement checks to run.
     fn parts(&self) -> Vec<Part> {
         let is_wanted = |part: &Part| {
-            // A proof says nothing about quorums that break its axioms, so `--proofs` checks those too.
+            // A proof says nothing about quorums that violate its axioms, so `--proofs` also checks
+            // the quorums.
             let is_of_axioms = part.name().ends_with("-quorums");
             self.files.is_empty()
                 && (!self.proofs || is_of_axioms)
@@ -211,7 +216,7 @@ impl Arguments {
         Part::value_variants().iter().copied().filter(is_wanted).collect()
     }
 
-    /// The protocols to prove.
+    /// Returns the protocols to prove.
     fn protocols(&self) -> Result<Protocols> {
         if self.files.is_empty() {
             let ours = [

@@ -1,4 +1,5 @@
-//! `prove --mutant`: checks the refinement in the build that holds every mutant behind a switch.
+//! `prove --mutant`: runs the refinement checks on mutants, using the build that contains all
+//! mutants behind a run-time switch.
 
 use crate::deadline::Deadline;
 use crate::refinement::{Bounds, Part};
@@ -14,7 +15,7 @@ pub(crate) struct Selection {
     root: PathBuf,
     all: Vec<Mutant>,
     chosen: Vec<Mutant>,
-    /// The checks that may kill them.
+    /// The refinement checks to run on each mutant.
     parts: Vec<Part>,
 }
 
@@ -38,7 +39,8 @@ impl Selection {
         Ok(Self { root, all, chosen, parts })
     }
 
-    /// Reports one row for each mutant. A row is violated if its mutant breaks the refinement, and void otherwise.
+    /// Tests the mutants, and reports one row for each. The row's verdict is `Violated` if the
+    /// mutant breaks the refinement, and `Void` otherwise.
     pub(crate) fn run(
         self,
         (bounds, threads, deadline): (Bounds, usize, Deadline),
@@ -77,7 +79,8 @@ impl Selection {
                 steps: 0,
                 explanation: String::new(),
             };
-            // The checks of the protocol that the mutant's file or name mentions come first.
+            // First run the checks of any protocol that is mentioned in the mutant's name or in the
+            // path of the file that it changes.
             let mut parts = self.parts.clone();
             parts.sort_by_key(|part| {
                 let place = format!("{} {}", mutant.file.display(), mutant.name);

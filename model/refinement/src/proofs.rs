@@ -1,4 +1,4 @@
-//! The proofs, and the solver that they need.
+//! Runs the proofs for the command line, and selects the solver.
 
 use crate::report::{Row, Verdict};
 use anyhow::{Context, Result, ensure};
@@ -14,7 +14,7 @@ enum Name {
     Cvc5,
 }
 
-/// Which solver runs.
+/// The options that select the solver.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Choice {
     /// The solver. The first run installs it with pip: into target/solvers in a checkout, otherwise into the user's cache.
@@ -36,7 +36,8 @@ impl Choice {
     }
 }
 
-/// Returns the directory of the solvers: in the target directory that holds this program, or else in the user's cache.
+/// Returns the directory for installed solvers. It is in the target directory that holds this
+/// program, if there is one, and otherwise in the user's cache.
 fn directory() -> Result<PathBuf> {
     let this = env::current_exe()?;
     // Cargo keeps this file in the directory of each profile.
@@ -74,7 +75,8 @@ pub(crate) fn prove(
     Ok(row(name.to_owned(), proof, format!("{claims}; {count} obligation{plural}")))
 }
 
-/// Returns the obligations that these names select, or all without a name. Each comes with the name of its protocol.
+/// Returns the obligations that these names select, or all obligations if `names` is empty. Each
+/// comes with the name of its protocol.
 pub(crate) fn select<'p>(
     protocols: &'p [(String, Protocol)],
     names: &[String],
@@ -105,7 +107,7 @@ pub(crate) fn prove_one(
     Ok(row(format!("{file}.{}", obligation.name()), proof, detail))
 }
 
-/// Returns the row of a proof. `detail` describes one that holds.
+/// Returns the report row for a proof. `detail` is shown only if the proof holds.
 fn row(part: String, proof: Proof, detail: String) -> Row {
     let (verdict, detail) = match proof.verdict {
         proof::Verdict::Holds => (Verdict::Holds, detail),
@@ -116,7 +118,8 @@ fn row(part: String, proof: Proof, detail: String) -> Row {
     Row { part, verdict, detail, steps: 0, explanation: proof.explanation }
 }
 
-/// Checks that the proof of a protocol needs each of its guards. A file without a guard of its own gets no row.
+/// Checks that the proof of a protocol needs each of its guards. Returns `None` if the protocol's
+/// own file has no guards.
 pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Option<Row>> {
     let guards = protocol.weaken_each_guard(solver)?;
     if guards.is_empty() {

@@ -8,7 +8,7 @@ use ringleader_engine::cli::output::grouped;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
-/// One check. The quicker ones come first.
+/// A refinement check. The quicker checks come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
     RaftQuorums,
@@ -26,10 +26,11 @@ pub(crate) enum Part {
     RaftEdges,
 }
 
-/// How much is checked.
+/// The bounds of the refinement checks.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Bounds {
-    /// Check every edge of the models that have at most so many states, or a quarter as many for splits.
+    /// Check every edge of the models that have at most this many states, or a quarter as many for
+    /// splits.
     #[arg(long, value_name = "N", default_value_t = 40_000)]
     pub(crate) states: usize,
     /// The number of random walks of each protocol.
@@ -99,7 +100,8 @@ impl Part {
                 format!("{walks} random walks with up to {} splits", split::SPLITS_MAX),
             ),
             Self::SplitEdges => {
-                // A step of these models is often a whole cascade of packets.
+                // Use a lower limit, because one step of these models is often a whole cascade of
+                // packets.
                 let models = split::models(states / 4);
                 let scope = format!(
                     "every edge of {} models with up to {} states",
@@ -147,7 +149,8 @@ impl Part {
     }
 }
 
-/// Checks named jobs on several threads, until one is violated. The result does not depend on the threads.
+/// Checks named jobs on several threads, and starts no further job after a violation. The result
+/// does not depend on thread timing.
 fn check_all<T: Sync>(
     jobs: &[(String, T)],
     threads: usize,

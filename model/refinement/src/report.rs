@@ -4,12 +4,12 @@ use ringleader_engine::cli::output::{UNDECIDED, VIOLATED};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// From the best to the worst.
+/// The outcome of a check. The variants go from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     #[default]
     Holds,
-    /// Nothing was refuted, but something was not judged.
+    /// No violation was found, but the check was incomplete or undecided.
     Void,
     Violated,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Finding {
     pub(crate) steps: usize,
     /// The abstract actions that were taken, and the situations that arose.
     pub(crate) coverage: BTreeSet<&'static str>,
-    /// Why it does not hold.
+    /// The reason why the check does not hold. Empty if it holds.
     pub(crate) explanation: String,
 }
 
@@ -52,7 +52,8 @@ impl Finding {
         Self { verdict, explanation, ..Self::default() }
     }
 
-    /// Adds the finding about another model, walk or group, which `place` names. The first of the worst is explained.
+    /// Merges in the finding for another model, walk or group, which `place` names. Keeps the
+    /// explanation of the first finding with the worst verdict.
     pub(crate) fn add(&mut self, place: &str, other: Self) {
         self.steps += other.steps;
         self.coverage.extend(other.coverage);
@@ -62,7 +63,8 @@ impl Finding {
         }
     }
 
-    /// Makes the verdict void unless the steps have covered all of these.
+    /// Changes a verdict of `Holds` to `Void` unless the steps have covered every action and
+    /// situation in `wanted`.
     pub(crate) fn require<'a>(&mut self, wanted: impl IntoIterator<Item = &'a str>) {
         let missing: Vec<&str> =
             wanted.into_iter().filter(|it| !self.coverage.contains(it)).collect();
@@ -79,13 +81,13 @@ pub(crate) struct Row {
     pub(crate) part: String,
     pub(crate) verdict: Verdict,
     pub(crate) detail: String,
-    /// How many steps of real code it has checked.
+    /// The number of steps of real code that were checked.
     pub(crate) steps: usize,
     pub(crate) explanation: String,
 }
 
 impl Row {
-    /// The row of a finding. `detail` describes one that holds.
+    /// Returns the row for a finding. `detail` is shown only if the finding holds.
     pub(crate) fn of(part: &str, finding: Finding, detail: String) -> Self {
         let Finding { verdict, steps, explanation, .. } = finding;
         let detail = if verdict == Verdict::Holds { detail } else { "see below".to_owned() };

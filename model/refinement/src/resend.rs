@@ -3,12 +3,12 @@
 //! The steps are those of the `resend*` models. The mapping looks at what the group does with a command, and at what the
 //! router does next:
 //!
-//! | What happens | Abstract action |
+//! | Concrete event | Abstract action |
 //! |---|---|
-//! | A router has a command under a new number | `begin`, after `withdraw` if the write stays the same |
-//! | It sends the command | `transmit` |
+//! | A router gives a command a new sequence number | `begin`, after `withdraw` if it is the same write as before |
+//! | The router sends the command | `transmit` |
 //! | The group's verdict is `Execute`, `Repeat` or `Expired` | `evaluate`, `repeat` or `refuse` |
-//! | A group no longer has the answer of a session | `forget` |
+//! | A group drops the stored answer of a session | `forget` |
 //! | The outcome is unknown, or the copy reaches no log | `time_out` or `refuse` |
 //! | The client gets its answer | `report_done`, `report_unknown`, or `withdraw` and `report_no_effect` |
 
@@ -30,17 +30,17 @@ pub(crate) static PROTOCOL: LazyLock<Protocol> = LazyLock::new(|| {
 
 const STRAY: &str = "a stray copy is executed";
 const EXPIRED: &str = "a write is routed anew after its session has expired";
-/// What a check must reach besides every action.
+/// The situations that a check must reach, in addition to taking every action.
 pub(crate) const SITUATIONS: [&str; 2] = [STRAY, EXPIRED];
 
 /// The writes of each router in a walk.
 const COMMANDS: &[&[usize]] =
     &[&[0, 1, 2, 3], &[4, 5, 6, 7], &[8, 9, 10, 11], &[12, 13, 14, 15], &[16, 17, 18, 19]];
 pub(crate) const ROUTERS: usize = COMMANDS.len();
-/// How many steps a walk proposes.
+/// The number of steps that a walk proposes.
 const LENGTH: usize = 150;
 
-/// The models with at most so many states, each with its number of states.
+/// Returns the models with at most `states` states, each with its number of states.
 pub(crate) fn models(states: usize) -> Vec<(String, (Resending, usize))> {
     let all =
         CATALOG.map(|(name, _, model)| (format!("the model {name}"), (model, pins::of(name))));
@@ -59,20 +59,22 @@ pub(crate) fn check_walk(seed: u64) -> Finding {
     walk(subject, (random, LENGTH), |subject, state, random| {
         let actions = subject.steps(state);
         let action = actions.get(random.below(actions.len().max(1)))?;
-        // A router that gives up, or a key that has left, would end the interesting part early.
+        // Make giving up and splitting rare, because either would end the interesting part of a
+        // walk early.
         let is_rare = matches!(action, Action::GivesUp(_) | Action::Split);
         (!is_rare || random.below(3) == 0).then(|| action.clone())
     })
 }
 
-/// The abstract state. An attempt is its position in the list.
+/// The abstract state. An attempt is represented by its position in `attempts`.
 #[derive(Clone)]
 struct Abstraction {
     state: ringleader_proof::State,
     attempts: Vec<Sent>,
 }
 
-/// Holds the number of attempts. No guard quantifies over another sort.
+/// A structure that holds only the number of attempts, because no guard quantifies over any other
+/// sort.
 struct Attempts(usize);
 
 impl Structure for Attempts {
@@ -86,7 +88,7 @@ struct Routers {
     coverage: BTreeSet<&'static str>,
 }
 
-/// One step of the model, while the abstract state catches up with it.
+/// One step of the model, for which the matching abstract actions are being taken.
 struct Edge<'a> {
     before: &'a State,
     after: &'a State,
@@ -151,7 +153,7 @@ impl Edge<'_> {
         next.map_or(Ok(()), |it| self.begin(it))
     }
 
-    /// Follows a group that has got a copy.
+    /// Follows a group's handling of a copy of a command.
     fn follow_group(&mut self, sent: Sent, is_awaited: bool) -> Result<()> {
         let (attempt, group) = (self.attempt(sent)?, sent.group as u64);
         let [old, new] = [self.before, self.after].map(|it| &it.groups[sent.group]);
@@ -172,7 +174,8 @@ impl Edge<'_> {
                 self.step("evaluate", &[attempt, is_awaited.into(), is_executed.into()])?;
             }
         }
-        // The floor is the number that the group names when it refuses a session that it has never seen.
+        // Read the session table's floor by asking about a session that the group has never seen.
+        // The refusal contains the floor.
         let floor = if let Verdict::Expired(floor) = new.judge(u128::MAX, 0) { floor } else { 0 };
         for session in 0..self.after.routers.len() as u64 {
             let is_stored = new.answer(session.into()).is_some();

@@ -1,5 +1,5 @@
-//! Takes the steps of real code, either on every edge of a model or on random walks, and holds each step against the
-//! abstract protocol.
+//! Runs real code, either on every edge of a model or on random walks, and checks each step against
+//! the abstract protocol.
 
 use crate::report::{Finding, Verdict};
 use anyhow::{Error, Result};
@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
 use std::ops::RangeInclusive;
 
-/// How many of the steps before a violation are shown.
+/// The maximum number of steps before a violation that the report shows.
 pub(crate) const SHOWN_MAX: usize = 30;
 
 /// Real code in an environment, together with the abstract state that it maps to.
@@ -19,12 +19,13 @@ pub(crate) trait Subject {
 
     fn initial(&self) -> Self::State;
 
-    /// Takes a step, unless the step is not enabled. Fails if no abstract actions account for the step.
+    /// Takes a step, or returns `None` if the step is not enabled. Fails if no abstract actions
+    /// account for the step.
     fn take(&mut self, state: &Self::State, step: &Self::Step) -> Result<Option<Self::State>>;
 
     fn describe(&self, state: &Self::State, step: &Self::Step) -> String;
 
-    /// The abstract actions and the situations that the steps so far have led to.
+    /// Returns the abstract actions taken and the situations reached in the steps so far.
     fn coverage(&self) -> BTreeSet<&'static str>;
 }
 
@@ -34,11 +35,13 @@ pub(crate) trait Finite: Subject {
 
     fn steps(&self, state: &Self::State) -> Vec<Self::Step>;
 
-    /// The model's own state. It lacks the history that the abstract state has.
+    /// Returns the model's own state, which identifies a state in the search. It omits the history
+    /// that the abstract state has.
     fn key(&self, state: &Self::State) -> Self::Key;
 }
 
-/// Checks every edge of a model that has `expected` states. Each state has the history of a shortest path to it.
+/// Checks every edge of a model that has `expected` states. Each state is visited once, with the
+/// abstract history of a shortest path to it.
 pub(crate) fn explore<S: Finite>(subject: &mut S, expected: usize) -> Finding {
     explore_within(subject, expected..=expected)
 }
@@ -53,7 +56,7 @@ pub(crate) fn explore_within<S: Finite>(
     // For each state but the first: the number of its predecessor, and the step from there.
     let mut origins: Vec<(usize, S::Step)> = Vec::new();
     let (mut open, mut edges) = (VecDeque::from([(0, initial)]), 0);
-    // A mutant may have infinitely many states.
+    // Stop at twice the expected size, because a mutant may have infinitely many states.
     while let Some((number, state)) = open.pop_front().filter(|_| seen.len() <= 2 * expected.end())
     {
         for step in subject.steps(&state) {
@@ -111,7 +114,8 @@ pub(crate) fn walk<S: Subject>(
     Finding::holds(path.len(), subject.coverage())
 }
 
-/// Replays a path whose last step has failed, and tells its end.
+/// Replays a path whose last step has failed, and returns a finding that describes the end of that
+/// path.
 fn violation<S: Subject>(subject: &mut S, path: &[&S::Step], error: &Error) -> Finding {
     let (mut state, mut lines) = (subject.initial(), Vec::new());
     for (number, step) in (1..).zip(path) {

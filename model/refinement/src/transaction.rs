@@ -2,14 +2,15 @@
 //!
 //! The steps are those of the `txn-*` models. The mapping compares the states before and after a step:
 //!
-//! | What has changed | Abstract action |
+//! | Change in the state | Abstract action |
 //! |---|---|
-//! | A floor | `raise_floor` |
+//! | A floor has changed | `raise_floor` |
 //! | An item has a new lock | `prepare` |
-//! | The primary's group has evaluated a proposal | `commit`, or `abort` unless a record remains |
+//! | The primary's group has evaluated a proposal | `commit`, or `abort` unless a commit record remains |
 //! | A lock is gone | `apply` if the item was written, otherwise `discard` |
 //! | A commit record is gone | `forget` |
-//! | A coordinator proposes a commit, or settles on an abort | `propose`; `give_up` or `reject` |
+//! | A coordinator proposes a commit | `propose` |
+//! | A coordinator settles on an abort | `give_up` or `reject` |
 
 use crate::report::Finding;
 use crate::search::{Finite, Subject, explore, walk};
@@ -27,11 +28,11 @@ pub(crate) static PROTOCOL: LazyLock<Protocol> = LazyLock::new(|| {
         .expect("the tests parse this source")
 });
 
-/// The items of a walk, each in a group of its own.
+/// The number of items in a walk, each in its own group.
 pub(crate) const PARTICIPANTS: usize = 7;
-/// The most transactions in a model or a walk.
+/// The maximum number of transactions in a model or a walk.
 const TRANSACTIONS: usize = 3;
-/// How many steps a walk proposes.
+/// The number of steps that a walk proposes.
 const LENGTH: usize = 1_500;
 
 pub(crate) fn check_edges(model: &Entry) -> Finding {
@@ -41,7 +42,8 @@ pub(crate) fn check_edges(model: &Entry) -> Finding {
 pub(crate) fn check_walk(seed: u64) -> Finding {
     let random = &mut Random::new(seed);
     let model = TwoPhase::<PARTICIPANTS>::apart(TRANSACTIONS);
-    // Without these rates, hardly any transaction would prepare all seven items.
+    // Choose how rare faults and rival transactions are. If they were always frequent, hardly any
+    // transaction would prepare all seven items.
     let [faults, rivals] = [(); 2].map(|()| [1, 10, 100][random.below(3)]);
     let first = random.below(TRANSACTIONS);
     walk(
@@ -50,7 +52,8 @@ pub(crate) fn check_walk(seed: u64) -> Finding {
         |subject, state, random| {
             let actions = subject.steps(state);
             let action = actions[random.below(actions.len())];
-            // The short time before a commit is decided is the most interesting one for a fault.
+            // Allow faults freely just before a commit is decided, because that short window is the
+            // most interesting time for one.
             let proposes = |it: Coordinator| it.step() == Step::Decide(Decision::Commit);
             let rarity = if state.0.transactions().any(|it| it.0.is_some_and(proposes)) {
                 1
@@ -70,7 +73,7 @@ pub(crate) fn check_walk(seed: u64) -> Finding {
     )
 }
 
-/// Every transaction has all `ITEMS` items as its parts.
+/// The structure in which every transaction has all `ITEMS` items as its parts.
 struct Instance<const ITEMS: usize>;
 
 impl<const ITEMS: usize> Structure for Instance<ITEMS> {
@@ -98,7 +101,7 @@ struct Transactions<const ITEMS: usize> {
     coverage: BTreeSet<&'static str>,
 }
 
-/// One step of the model, while the abstract state catches up with it.
+/// One step of the model, for which the matching abstract actions are being taken.
 struct Edge<'a, const ITEMS: usize> {
     before: &'a State<ITEMS>,
     after: &'a State<ITEMS>,
@@ -106,7 +109,7 @@ struct Edge<'a, const ITEMS: usize> {
     coverage: &'a mut BTreeSet<&'static str>,
 }
 
-/// The transaction that holds the lock on an item.
+/// Returns the transaction that holds the lock on an item.
 fn holder<const ITEMS: usize>(state: &State<ITEMS>, item: usize) -> Option<u64> {
     let lock = state.item(item).0?;
     (0..TRANSACTIONS).find(|it| id(*it) == lock.transaction).map(|it| it as u64)
@@ -210,7 +213,8 @@ impl<const ITEMS: usize> Edge<'_, ITEMS> {
         self.check_belief(transaction, recovery)
     }
 
-    /// Checks that the abstract state backs the decision that a coordinator tells its client and the groups.
+    /// Checks that the abstract state supports the decision that a coordinator reports to its
+    /// client and to the groups.
     fn check_belief(&self, transaction: u64, coordinator: Coordinator) -> Result<()> {
         let Some(decision) = coordinator.decision() else { return Ok(()) };
         let backing = if decision == Decision::Commit { "may_commit" } else { "may_abort" };

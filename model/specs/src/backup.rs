@@ -88,7 +88,7 @@ struct Backups {
     copies_again: bool,
     /// Whether the first group begins with both items.
     splits: bool,
-    /// How many rounds may fail.
+    /// The maximum number of rounds that fail.
     failures: u8,
 }
 

@@ -44,7 +44,7 @@ struct Cluster;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
-    /// One bit for each node with a slow disk.
+    /// The nodes with slow disks, as a bit mask.
     slow: u8,
     /// Whether the link between nodes 0 and 1 is broken.
     is_broken: bool,

@@ -67,7 +67,7 @@ struct State {
     /// seen confirmed.
     known: Option<Acquaintance>,
     relied_on: u8,
-    /// How many writes the archive holds.
+    /// The number of writes that the archive holds.
     archived: u8,
     /// The cluster's era, if the cluster has been rolled back and nothing has revealed the rollback
     /// yet.

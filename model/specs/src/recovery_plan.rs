@@ -1,11 +1,13 @@
 //! The model of the [plan](ringleader_core::recovery::plan) of a recovery.
 //!
-//! It runs a [history] of one name, and then a loss in which each group keeps any prefix of its log, or nothing. The
-//! served planner then runs until it has no more steps, and the groups take those steps in any order. In one model life
-//! goes on afterwards, and there is a second loss, which may also interrupt the first recovery.
+//! The model first runs a [history] of the tables that share one name. Then comes a loss, in which
+//! each group keeps any prefix of its log, or nothing. The server's recovery planner then runs
+//! until it has no more steps, and the groups take those steps in any order. In one model the
+//! cluster continues afterward and suffers a second loss, which may also interrupt the first
+//! recovery.
 //!
-//! The model has one home group, and neither global indexes nor streams. Rescued items count as surviving a second
-//! loss only once their new group has become a partition.
+//! The model has one home group, and no global indexes or streams. Rescued items are expected to
+//! survive a second loss only once their new group has become a partition.
 
 mod groups;
 mod history;
@@ -22,7 +24,7 @@ use ringleader_core::recovery::{self, Holdings, PartId, Step};
 use stateright::{Model, Property};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// No recovery within the bounds needs nearly so many steps.
+/// The step limit for a recovery, which is far more than any recovery within the bounds needs.
 const STEPS_MAX: u8 = 30;
 
 pub(crate) fn specs() -> Vec<Spec> {
@@ -70,7 +72,8 @@ fn spec(name: &'static str, bounds: Bounds) -> Spec {
 #[derive(Clone, Copy)]
 struct Bounds {
     tables: usize,
-    /// The first tables are created below feature level 8.
+    /// The number of initial tables that are created below feature level 8, and so have no
+    /// generation.
     old_tables: usize,
     forks: u8,
     split_points: usize,
@@ -82,31 +85,33 @@ struct Bounds {
 #[derive(Clone, Debug, Default, Hash)]
 struct State {
     groups: BTreeMap<GroupId, Group>,
-    /// The survivors that have fallen behind their groups.
+    /// For each group whose future survivor has fallen behind, the state of that survivor.
     behind: BTreeMap<GroupId, Group>,
     last_group: u64,
     tables: usize,
     forks: u8,
     losses: u8,
-    /// While a loss happens: the groups whose fate is still open.
+    /// During a loss, the groups whose fate has not been decided yet.
     undecided: Vec<GroupId>,
     recovery: Option<Recovery>,
 }
 
-/// A recovery that has begun, and what is expected of it.
+/// A recovery in progress, with the results that it is expected to produce.
 #[derive(Clone, Debug, Default, Hash)]
 struct Recovery {
     steps: u8,
     has_ended: bool,
     /// The latest surviving items of each table that no survivor knows to be deleted.
     surviving: BTreeMap<usize, Items>,
-    /// The tables without a generation that the home group has dropped. The survivors may be unable to tell.
+    /// The tables without a generation that the home group has dropped. The survivors may be unable
+    /// to tell that these tables were dropped.
     doubtful: BTreeSet<usize>,
     /// The tables that an earlier recovery has begun to set aside.
     set_aside: BTreeSet<usize>,
-    /// Whether two surviving tables have no generation, and the home group holds the items of one. Nothing orders those.
+    /// Whether two surviving tables have no generation, and the home group holds the items of one
+    /// of them. The recovery cannot tell which of the two is newer.
     is_unordered: bool,
-    /// The tokens that the operator was told have no copy.
+    /// For each token, whether the operator was told that it has no surviving copy.
     announced: [bool; TOKENS.len()],
     has_unannounced_loss: bool,
 }
@@ -123,7 +128,7 @@ enum Remains {
 enum Action {
     Live(Event),
     BeginLoss,
-    /// The loss reaches the next group.
+    /// The loss strikes the next undecided group.
     Lose(Remains),
     Take(GroupId, Step),
     End,
@@ -140,7 +145,7 @@ impl State {
         GroupId(GroupId::CONTROL.0 + self.last_group)
     }
 
-    /// The partitions that a part leads to.
+    /// Returns all partitions that descend from a part.
     fn partitions<'s>(&'s self, parent: &'s Part) -> Vec<(GroupId, &'s Part)> {
         let children = parent
             .children
@@ -157,7 +162,7 @@ impl State {
         self.recovery.as_ref().is_some_and(|it| it.has_ended)
     }
 
-    /// Decides what is left of the next group, and begins the recovery after the last one.
+    /// Decides what is left of the next group. After the last group, begins the recovery.
     fn decide(&mut self, remains: Remains) -> Option<()> {
         let id = self.undecided.pop()?;
         let survivor = self.behind.remove(&id);
@@ -166,7 +171,8 @@ impl State {
                 let survivor = survivor.or_else(|| self.groups.remove(&id))?;
                 self.groups.insert(id, Group { is_rewound: true, ..survivor });
             }
-            // A survivor that has fallen behind makes no difference here, so these runs would only repeat others.
+            // Skip this run. The lagging survivor plays no part in it, so it would only repeat a
+            // run without one.
             Remains::Majority | Remains::Nothing if survivor.is_some() => return None,
             Remains::Majority => {}
             Remains::Nothing if id == HOME => {
@@ -272,7 +278,7 @@ impl State {
         Some(())
     }
 
-    /// The tables that are in use, each with its partitions.
+    /// Returns the tables that are in use, each with its partitions.
     fn live_tables(&self) -> impl Iterator<Item = (&Part, Vec<(GroupId, &Part)>)> {
         self.groups[&HOME]
             .parts
@@ -281,7 +287,7 @@ impl State {
             .map(|it| (it, self.partitions(it)))
     }
 
-    /// The items that a client reads from a table.
+    /// Returns the items that a client would read from a table.
     fn items_of(&self, table: usize) -> Option<Items> {
         let (root, partitions) = self.live_tables().find(|it| it.0.table == table)?;
         let parts: Vec<_> = partitions.iter().map(|it| it.1).chain([root]).collect();
@@ -289,17 +295,18 @@ impl State {
         Some(std::array::from_fn(|it| owner(TOKENS[it]).map_or(0, |owner| owner.items[it])))
     }
 
-    /// The table that clients get by the name.
+    /// Returns the table that the name refers to.
     fn named_table(&self) -> Option<usize> {
         self.live_tables().find(|it| !it.0.is_set_aside).map(|it| it.0.table)
     }
 
-    /// Evaluates a property of a recovery that has ended.
+    /// Evaluates a property if a recovery has ended. Returns true in all other states.
     fn at_the_end(&self, holds: impl Fn(&Recovery) -> bool) -> bool {
         self.recovery.as_ref().filter(|it| it.has_ended).is_none_or(holds)
     }
 
-    /// `RECOVER-7`.
+    /// Checks `RECOVER-7`: each token of a live table has exactly one owner, and all of the table's
+    /// partitions get its schema.
     fn has_one_owner_for_each_token(&self) -> bool {
         self.live_tables().all(|(root, partitions)| {
             let parts = partitions.iter().map(|it| it.1).chain([root]);
@@ -310,7 +317,8 @@ impl State {
                     parts.clone().flat_map(|it| &it.children).filter(|it| it.1.owns(token));
                 owners.len() == 1 && announced.all(|it| it.1.epoch <= owners[0].epoch)
             };
-            // The home group sends an unconfirmed schema, and a partition takes only a higher version.
+            // A partition must either have the schema or be about to get it. The home group sends
+            // its schema while that is unconfirmed, and a partition accepts only a higher version.
             let gets_schema = |part: &Part| {
                 !part.is_deleted
                     && part.is_set_aside == root.is_set_aside
@@ -321,7 +329,7 @@ impl State {
         })
     }
 
-    /// `RECOVER-8`.
+    /// Checks `RECOVER-8`: the recovery keeps the latest surviving items of every table.
     fn keeps_surviving_items(&self, recovery: &Recovery) -> bool {
         recovery.surviving.iter().all(|(&table, surviving)| {
             self.items_of(table)
@@ -329,7 +337,8 @@ impl State {
         })
     }
 
-    /// `RECOVER-9`.
+    /// Checks `RECOVER-9`: the name refers to the latest surviving table, and no table that is
+    /// known to be deleted comes back.
     fn names_the_latest_table(&self, recovery: &Recovery) -> bool {
         let is_expected =
             |table| recovery.surviving.contains_key(&table) || recovery.doubtful.contains(&table);
@@ -341,8 +350,9 @@ impl State {
     }
 }
 
-/// Asks the served registry whether a rescued partition starts. The model assumes the worst case: the node has held a
-/// replica of the lost partition, which the previous recovery may have started.
+/// Returns whether the server's registry would start a rescued partition. The model assumes the
+/// worst case, in which the node has a tombstone for the lost partition, whose replica the previous
+/// recovery may have started.
 fn starts_over_a_tombstone(child: GroupId, losses: u8) -> bool {
     let (node, store) = (NodeId(0), 1);
     let peers_after = |number| {
@@ -398,7 +408,8 @@ impl Model for Bounds {
                 next.undecided.dedup();
                 (next.recovery, next.losses) = (None, state.losses + 1);
                 if next.losses == self.losses {
-                    // These no longer matter, and would keep equal states apart.
+                    // Reset these counters after the last loss. They no longer matter, and would
+                    // keep otherwise equal states apart.
                     (next.tables, next.forks, next.last_group) = (0, 0, 100);
                 }
             }

@@ -1,5 +1,6 @@
-//! The models of a router's retries: some routers write one key while it moves from a parent group to its
-//! child. Each group is one log, and remembers one session, so the routers displace each other.
+//! The models of a router's retries. Several routers write one key while the key moves from a
+//! parent group to its child. Each group is modeled as one log, and its session table has room for
+//! only one session, so the routers evict each other's sessions.
 
 use crate::Spec;
 use ringleader_core::resend::{Delivery, Failure, Next, Sessions, Verdict};
@@ -39,13 +40,14 @@ pub(crate) fn specs() -> Vec<Spec> {
 /// The bounds of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Resending {
-    /// The commands of each router, which it sends one after the other in one session. They are numbered from 0.
+    /// The commands of each router, which it sends one at a time in a single session. Commands are
+    /// numbered from 0.
     pub commands: &'static [&'static [usize]],
-    /// Each split moves the key to the next group.
+    /// The number of groups. Each split moves the key to the next group.
     pub groups: usize,
-    /// The sessions that a group remembers.
+    /// The number of sessions that a group remembers.
     pub capacity: usize,
-    /// The attempts that may fail.
+    /// The maximum number of failed attempts.
     pub failures: u8,
 }
 
@@ -64,7 +66,7 @@ pub enum Answer {
     Moved,
 }
 
-/// What is returned to a client.
+/// The result that a client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Told {
     Done(usize),
@@ -76,9 +78,9 @@ pub enum Told {
 pub struct State {
     pub groups: Vec<Sessions<Answer>>,
     owner: usize,
-    /// What each router is sending.
+    /// The command that each router is currently sending, if any.
     pub routers: Vec<Option<(Sent, Delivery)>>,
-    /// Copies that no router waits for, and that may reach their group at any time.
+    /// Copies of commands that no router is waiting for. They may reach their group at any time.
     delayed: BTreeSet<Sent>,
     failures: u8,
     pub executions: Vec<u8>,
@@ -97,7 +99,8 @@ pub enum Action {
 }
 
 impl State {
-    /// The group's answer, or the floor if the session has expired.
+    /// Applies a command at its group. Returns the group's answer, or the session table's floor as
+    /// an error if the session has expired.
     fn apply(&mut self, sent: Sent) -> Result<Answer, u64> {
         let (sessions, session) = (&mut self.groups[sent.group], sent.router as u128);
         match sessions.judge(session, sent.sequence) {

@@ -1,7 +1,8 @@
 //! The model of session tokens: a client reads two keys of a table that is detached, splits, and is created again.
 //!
-//! Every state that a group has had may answer a read, however old it is. That covers lagging replicas, stale maps
-//! and cached entries. The leader is the latest state of the key's owner; the model `tokens` checks that of Raft.
+//! A read may be answered from any state that a group has ever had, however old. That covers
+//! lagging replicas, stale maps and cached entries. A read from the leader sees the latest state of
+//! the key's owner, which the model `tokens` checks for Raft.
 
 use crate::Spec;
 use ringleader_core::ids::LogIndex;
@@ -53,13 +54,13 @@ struct Snapshot {
 #[derive(Clone, Debug, Default, Hash)]
 struct Session {
     token: SessionToken,
-    /// The latest version of each key that it has seen.
+    /// The latest version of each key that the session has seen.
     floors: [u8; 2],
 }
 
 #[derive(Clone, Debug, Hash)]
 struct State {
-    /// Oldest first.
+    /// Every state that any group has had, oldest first.
     snapshots: Vec<Snapshot>,
     sessions: [Session; 2],
     changes: u8,
@@ -73,13 +74,15 @@ enum Action {
     },
     Fork,
     CreateAgain,
-    /// The answer to a session's write carries the leader's position too.
+    /// A session reads a key from a snapshot. This also covers the answer to a session's write,
+    /// which carries the leader's position.
     Read {
         session: usize,
         key: usize,
         snapshot: usize,
     },
-    /// The session sees the latest version of a key, and the leader's position is lost.
+    /// The first session sees the latest version of a key, but does not receive the leader's
+    /// position.
     SeeWithoutPosition {
         key: usize,
     },
@@ -101,7 +104,7 @@ impl State {
         *owner.expect("every key has an owner")
     }
 
-    /// Each snapshot with a key that it owns.
+    /// Returns every pair of a snapshot and a key that it owns, with the snapshot's index.
     fn reads(&self) -> impl Iterator<Item = (usize, &Snapshot, usize)> {
         let all =
             self.snapshots.iter().enumerate().flat_map(|(at, it)| [0, 1].map(|key| (at, it, key)));
@@ -138,7 +141,8 @@ impl Model for Sessions {
             changes: 0,
             requests: 0,
         };
-        // A partition too, so that the bounds reach past a split.
+        // Also start from a table that is already detached, so that the bounds leave room for steps
+        // after a split.
         let partition = Position::new(TABLE, 0, Descriptor::WHOLE, LogIndex(0));
         vec![start(home(0, 0)), start(partition)]
     }

@@ -1,14 +1,15 @@
 //! Two-phase commit over two items: [`Coordinator`], [`Lock`] and [`Floor`], with each replication group reduced
 //! to one log.
 //!
-//! Both items begin in one group, and a split may move either at any moment. Each transaction adds its own
-//! amount to both items. A coordinator may crash before any step, a prepare may time out and arrive later, and
-//! recovery may take over at any moment, also from a coordinator that is alive.
+//! Both items start in one group, and a split may move either item at any moment. Each transaction
+//! adds its own amount to both items. A coordinator may crash before any step, and a prepare may
+//! time out and arrive later. Recovery may take over at any moment, even from a coordinator that is
+//! still alive.
 //!
 //! The *logical* values change atomically when a commit is decided. Every read must agree with them, which makes
 //! the history strictly serializable.
 //!
-//! The catalog explores two items. Random walks use more, each in a group of its own.
+//! The models in the catalog have two items. Random walks use more items, each in its own group.
 
 use crate::spec::Fairness;
 use crate::{Spec, Tier};
@@ -19,10 +20,10 @@ use ringleader_core::transaction::{
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 
-/// What the single write adds. Transaction `n` adds `1 << n`.
+/// The amount that the single write adds. Transaction `n` adds `1 << n`.
 const SINGLE_AMOUNT: u8 = 4;
 
-/// What runs beside the transactions.
+/// The operation that runs concurrently with the transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bystander {
     Nobody,
@@ -41,17 +42,17 @@ pub struct TwoPhase<const ITEMS: usize> {
 struct Item {
     group: usize,
     value: u8,
-    /// The lock, and the value after a commit.
+    /// The item's lock, and the value that the item gets if the transaction commits.
     prepared: Option<(Lock, u8)>,
-    /// Counts its writes, and stands for the log index of the last.
+    /// The number of writes to the item, which stands for the log index of the last write.
     writes: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Transaction {
-    /// `None` after its crash or its end.
+    /// The transaction's coordinator, or `None` once it has crashed or finished.
     coordinator: Option<Coordinator>,
-    /// The parts whose prepare has timed out and is still on its way.
+    /// The parts whose prepare has timed out but is still in flight.
     late: BTreeSet<usize>,
     has_commit_record: bool,
     /// Every decision that a part was finished with, or that was returned to a client.
@@ -61,16 +62,16 @@ struct Transaction {
 /// A read transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Reader<const ITEMS: usize> {
-    /// The value of each item, and its count of writes.
+    /// The value and the write count that the transaction has read for each item.
     observed: [Option<(u8, u64)>; ITEMS],
     validation: Validation,
-    /// The items that this step of the validation has asked about.
+    /// The items that the current validation step has already queried.
     asked: [bool; ITEMS],
-    /// The transactions whose locks the first check has met.
+    /// For each item, the transaction whose lock the first check encountered, if any.
     writers: [Option<usize>; ITEMS],
-    /// Whether this step has found a write or a commit record.
+    /// Whether the current validation step has found a new write or a commit record.
     is_spoiled: bool,
-    /// The logical states since it began.
+    /// The logical states that have existed since the read transaction began.
     valid: BTreeSet<[u8; ITEMS]>,
 }
 
@@ -105,7 +106,7 @@ pub enum Action {
     Crash {
         transaction: usize,
     },
-    /// The leader of this part's group takes over.
+    /// The leader of this part's group starts to recover the transaction.
     Recover {
         transaction: usize,
         part: usize,
@@ -122,7 +123,7 @@ pub enum Action {
     },
 }
 
-/// The id of the transaction with this number.
+/// Returns the id of the transaction with this number.
 #[must_use]
 pub fn id(transaction: usize) -> TransactionId {
     TransactionId::new(transaction as u64 + 1, 0)
@@ -143,25 +144,26 @@ impl Item {
 }
 
 impl<const ITEMS: usize> State<ITEMS> {
-    /// The item of a part. Consecutive transactions have different primaries.
+    /// Returns the item of a transaction's part. Consecutive transactions have different primaries.
     #[must_use]
     pub fn item_of(transaction: usize, part: usize) -> usize {
         (transaction + part) % ITEMS
     }
 
-    /// The lock on an item, its count of writes, and the floor of its group.
+    /// Returns an item's lock, its write count, and the floor of its group.
     #[must_use]
     pub fn item(&self, item: usize) -> (Option<Lock>, u64, Floor) {
         let Item { group, prepared, writes, .. } = self.items[item];
         (prepared.map(|(lock, _)| lock), writes, self.floors[group])
     }
 
-    /// The coordinator of each transaction, and whether the transaction has a commit record.
+    /// Returns the coordinator of each transaction, and whether the transaction has a commit
+    /// record.
     pub fn transactions(&self) -> impl Iterator<Item = (Option<Coordinator>, bool)> {
         self.transactions.iter().map(|it| (it.coordinator, it.has_commit_record))
     }
 
-    /// The transaction that is being recovered, with the coordinator that does so.
+    /// Returns the transaction that is being recovered, and the coordinator that is recovering it.
     #[must_use]
     pub fn recovery(&self) -> Option<(usize, Coordinator)> {
         self.recovery
@@ -196,7 +198,8 @@ impl<const ITEMS: usize> State<ITEMS> {
         }
     }
 
-    /// Decides in the primary's group, which finishes those of the `known` parts that it owns.
+    /// Decides the transaction in its primary's group. In the same step, that group finishes
+    /// whichever of the first `known` parts it owns. Returns the decision and the finished parts.
     fn decide(
         &mut self,
         transaction: usize,
@@ -221,7 +224,8 @@ impl<const ITEMS: usize> State<ITEMS> {
         (decision, finished)
     }
 
-    /// Takes a coordinator's next step for one part. Returns the coordinator, or `None` inside if it has ended.
+    /// Takes a coordinator's next step for one part. Returns `None` if there is no such step,
+    /// `Some(None)` if the coordinator has finished, and otherwise the updated coordinator.
     #[expect(clippy::option_option, reason = "the outer one says whether there is such a step")]
     fn step(
         &mut self,
@@ -267,7 +271,7 @@ impl<const ITEMS: usize> State<ITEMS> {
         self.recovery.replace((transaction, coordinator)).is_none().then_some(())
     }
 
-    /// The read transaction's next request about one item.
+    /// Takes the read transaction's next step for one item.
     fn read(&mut self, at: usize) -> Option<()> {
         let (item, reader) = (self.items[at], &mut self.reader);
         let Some((_, read_at)) = reader.observed[at] else {
@@ -315,7 +319,7 @@ impl<const ITEMS: usize> State<ITEMS> {
 }
 
 impl<const ITEMS: usize> TwoPhase<ITEMS> {
-    /// So many transactions on items that are all in different groups.
+    /// Returns a model with this number of transactions, whose items are all in different groups.
     #[must_use]
     pub const fn apart(transactions: usize) -> Self {
         Self { transactions, splits: false, bystander: Bystander::Nobody }
@@ -421,7 +425,7 @@ impl<const ITEMS: usize> Model for TwoPhase<ITEMS> {
             Property::always("TXN-1", |_, state: &Self::State| {
                 state.transactions.iter().all(|it| it.outcomes.len() <= 1)
             }),
-            // A strong read of any item, at any moment, and the read transaction.
+            // Check both the read transaction and a strong read of each item in the current state.
             Property::always("TXN-2", |_, state: &Self::State| {
                 let mut items = state.items.iter().zip(state.logical);
                 let Reader { observed, validation, valid, .. } = &state.reader;
@@ -464,7 +468,7 @@ pub struct Entry {
     bounds: &'static str,
 }
 
-/// The models of the catalog.
+/// Returns the models of the catalog.
 #[must_use]
 pub fn catalog() -> Vec<Entry> {
     let entry = |name, question, (transactions, splits, bystander), bounds| {

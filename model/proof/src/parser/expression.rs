@@ -1,15 +1,16 @@
-//! Parses expressions. From the loosest binding on, the operators are `->`, `|`, `&`, the comparisons and `!`. The
-//! body of a quantifier and the last branch of an `if` extend as far as possible.
+//! Parses expressions. From lowest to highest precedence, the operators are `->`, `|`, `&`, the
+//! comparisons and `!`. The body of a quantifier and the last branch of an `if` extend as far to
+//! the right as possible.
 
 use super::Parser;
 use crate::lexer::Token;
 use crate::syntax::{Expression, Operator, Sort};
 use anyhow::Result;
 
-/// Deeper expressions could overflow the stack.
+/// The maximum nesting depth of an expression. A deeper expression could overflow the stack.
 const DEPTH_MAX: usize = 200;
 
-/// An expression with its sort, or `0`, whose sort depends on where it stands.
+/// An expression with its sort, or the literal `0`, whose sort depends on its context.
 enum Sorted {
     Known(Expression, Sort),
     Zero,
@@ -81,7 +82,7 @@ impl<'s> Parser<'s> {
         }
     }
 
-    /// Gives two operands the same sort.
+    /// Coerces two operands to the same sort.
     fn unify(
         &self,
         place: Token<'s>,

@@ -9,8 +9,9 @@ use crate::syntax::{
 };
 use anyhow::Result;
 
-/// These words cannot be names. Any other word that begins a declaration, such as `enum`, is special only there, so that
-/// the language can grow without breaking a file.
+/// The reserved words, which cannot be used as names. Any other word that begins a declaration,
+/// such as `enum`, is special only in that position, so that the language can grow without breaking
+/// existing files.
 const KEYWORDS: [&str; 23] = [
     "action",
     "axiom",
@@ -37,7 +38,8 @@ const KEYWORDS: [&str; 23] = [
     "using",
 ];
 
-/// The most steps of a run to a `reachable` state, unless the query names another number.
+/// The maximum number of steps in a run to a `reachable` state, unless the query gives another
+/// number.
 const STEPS: usize = 10;
 const STEPS_MAX: usize = 100;
 
@@ -47,20 +49,22 @@ struct Parser<'s> {
     protocol: Protocol,
     /// The file that the tokens come from.
     file: File,
-    /// The variables in scope, from the outermost on.
+    /// The variables in scope, outermost first.
     scope: Vec<Variable>,
     /// How deeply the current expression is nested.
     depth: usize,
-    /// The names after each claim's `using`. An invariant may name a later lemma, so they are resolved last.
+    /// The names after each claim's `using`. They are resolved last, because an invariant may name
+    /// a later lemma.
     usings: Vec<(usize, Vec<Token<'s>>)>,
 }
 
-/// Returns the names after the `import`s with which a source begins.
+/// Returns the names in the `import` declarations at the start of a source.
 pub(crate) fn imports(text: &str) -> Result<Vec<Token<'_>>> {
     Parser::new(Protocol::default(), File::default(), text)?.imports()
 }
 
-/// Adds the declarations of a source to a protocol that holds those of its imports.
+/// Adds the declarations of a source to a protocol that already holds the declarations of the
+/// source's imports.
 pub(crate) fn add(protocol: Protocol, source: &Source) -> Result<Protocol> {
     let mut parser = Parser::new(protocol, source.name.clone(), &source.text)?;
     parser.imports()?;
@@ -112,7 +116,7 @@ impl<'s> Parser<'s> {
         Ok(token)
     }
 
-    /// Parses a name that `is_taken` does not know yet.
+    /// Parses a name, and fails if `is_taken` says that it is already declared.
     fn new_name(&mut self, is_taken: impl Fn(&Self, &str) -> bool) -> Result<String> {
         let token = self.name()?;
         if is_taken(self, token.text) {
@@ -175,7 +179,7 @@ impl<'s> Parser<'s> {
         Ok(parameters)
     }
 
-    /// Parses `forall variables.`, if that follows.
+    /// Parses `forall variables.` if that comes next, and returns the variables.
     fn outer_variables(&mut self) -> Result<Vec<Variable>> {
         if !self.accept("forall") {
             return Ok(Vec::new());
@@ -279,7 +283,8 @@ impl<'s> Parser<'s> {
         action.ok_or_else(|| name.error(format!("no action is called `{}`", name.text)))
     }
 
-    /// Parses further guards and assignments of an earlier action, whose parameters it repeats.
+    /// Parses an `extend` declaration, which adds guards and assignments to an earlier action and
+    /// must repeat that action's parameters.
     fn extend_action(&mut self) -> Result<()> {
         let (name, at) = (self.peek(), self.action()?);
         let mut action = self.protocol.actions[at].clone();

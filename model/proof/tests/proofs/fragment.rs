@@ -1,4 +1,4 @@
-//! The warning about formulas outside the decidable fragment.
+//! Tests of the warning about formulas outside the decidable fragment.
 
 use crate::LOCK;
 use ringleader_proof::Protocol;
@@ -29,7 +29,7 @@ fn a_cycle_of_sorts_is_named() {
             "define f(c: client): bool = exists d: client. knows(c, d)  axiom a: forall c: client. f(c)",
             "over `d`",
         ),
-        // The goal is denied, which turns its quantifiers around.
+        // The solver is given the negated goal, in which the quantifiers are swapped.
         ("lemma l: exists c: client. forall d: client. knows(c, d)", "`l` leaves"),
         (
             "axiom a: forall t: ticket. knows(owner(t), owner(t))",

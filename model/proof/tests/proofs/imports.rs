@@ -1,10 +1,10 @@
-//! Files that import others: what they execute, and what they may assume.
+//! Tests of files that import other files: how they execute, and what their proofs may assume.
 
 use crate::LOCK;
 use crate::prover::z3;
 use ringleader_proof::{Obligation, Protocol, Structure, Verdict};
 
-/// Lets each client acquire the lock once.
+/// An extension of the lock that lets each client acquire it only once.
 const ONCE: &str = "
 import lock
 state has_held(c: client): bool = false
@@ -55,7 +55,8 @@ fn an_imported_invariant_is_proved_again_only_where_its_state_is_assigned_anew()
     assert_eq!(obligations(&with_lock(source)), ["revoke.issued", "steal.exclusive"]);
 }
 
-/// Neither import has seen the other, so neither proof covers the action of one with the invariant of the other.
+/// The two imports were proved separately, so neither proof shows that the action of one preserves
+/// the invariant of the other.
 #[test]
 fn two_imports_meet_in_new_obligations() {
     let files = [

@@ -1,4 +1,4 @@
-//! Parsing and execution, which need no solver.
+//! Tests of parsing and execution, which need no solver.
 
 use crate::LOCK;
 use ringleader_proof::{Protocol, Structure};
@@ -38,7 +38,8 @@ fn a_step_checks_the_guards_and_assigns() {
     assert_eq!(lock.violated(&state, &Three), None);
 }
 
-/// Client 3 would hold the lock where the guard `free` does not look.
+/// The structure has only clients 0 to 2. If client 3 could hold the lock, the guard `free` would
+/// not see it.
 #[test]
 fn a_step_outside_the_structure_is_refused() {
     struct Misspelled;

@@ -1,4 +1,5 @@
-//! The language, its interpreter and its prover. The tests that need a solver install one, and so count as slow.
+//! Tests of the language, its interpreter and its prover. The tests that need a solver install one,
+//! and are therefore marked as slow.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

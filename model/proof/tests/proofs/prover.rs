@@ -1,4 +1,4 @@
-//! What the prover accepts, and above all what it refuses.
+//! Tests of the proofs that the prover accepts, and above all of those that it rejects.
 
 use crate::LOCK;
 use ringleader_proof::{Proof, Protocol, Solver, Verdict};
@@ -55,7 +55,7 @@ fn a_proof_that_judges_nothing_is_vacuous() {
                 .to_owned(),
             "no run ever enables `grant`",
         ),
-        // Nothing opens the lock, and only an open lock can be acquired.
+        // No action opens the lock, and only an open lock can be acquired.
         (
             LOCK.replace("action acquire(c: client, t: ticket) {", CLOSED),
             "no run ever enables `reopen`, `acquire`",

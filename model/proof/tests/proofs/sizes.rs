@@ -1,10 +1,10 @@
-//! Protocols whose axioms constrain the sizes of their sorts.
+//! Tests of protocols whose axioms constrain the sizes of their sorts.
 
 use crate::LOCK;
 use crate::prover::prove;
 use ringleader_proof::Verdict;
 
-/// Declares a sort whose axiom makes so many constants distinct.
+/// Returns the declaration of a sort with `count` constants, and an axiom that makes them distinct.
 fn named_values(sort: &str, count: usize) -> String {
     let constants = (0..count).map(|it| format!("constant {sort}{it}: {sort} "));
     let pairs = (0..count).flat_map(|a| (0..a).map(move |b| format!(" & {sort}{a} != {sort}{b}")));
@@ -12,7 +12,8 @@ fn named_values(sort: &str, count: usize) -> String {
     format!("sort {sort} {constants} axiom distinct_{sort}: true {pairs}\n")
 }
 
-/// The lock must hold with these declarations, and fail with a counterexample without its guard `free`.
+/// Asserts that the lock's proof holds with these added declarations, and that it fails with a
+/// counterexample once the guard `free` is removed.
 #[track_caller]
 fn check(declarations: &str, scope: &str, sizes: &str) {
     let proof = prove(&format!("{LOCK} {declarations}"));

@@ -1,21 +1,22 @@
 //! Maps what happens in a world of peers to the actions of `protocols/dynamo.proof`.
 //!
-//! | What happens | Abstract action |
+//! | Concrete event | Abstract action |
 //! |---|---|
-//! | A peer takes a request | `begin` |
-//! | An owner makes a `Fetched` | `reply` |
-//! | The coordinator gets it | `collect` |
-//! | The coordinator makes its first `Store` | `finish_reading` if it has fetched, then `propose` |
-//! | An owner's disk has another object | `sync` |
-//! | A `Stored` leaves an owner | `confirm` |
+//! | A peer accepts a request | `begin` |
+//! | An owner creates a `Fetched` reply | `reply` |
+//! | The coordinator receives that reply | `collect` |
+//! | The coordinator creates its first `Store` | `finish_reading` if it has fetched, then `propose` |
+//! | The object on an owner's disk changes | `sync` |
+//! | An owner sends `Stored` | `confirm` |
 //! | A write or a strong read succeeds | `confirm` for each owner that has replied with the proposal, then `acknowledge` |
 //! | A read succeeds | `answer`, and the client must get the abstract request's object |
 //!
-//! An object that is new to the abstract state is first formed by `join`. The quorum of an action is the set of the
-//! owners whose replies have reached the coordinator. The context of a request is what its client has really seen.
+//! An object that is new to the abstract state is first formed with the action `join`. The quorum
+//! passed to an action is the set of owners whose replies have reached the coordinator. The context
+//! of a request is the set of puts that its client has actually seen.
 //!
-//! `siblings.proof` assumes that each put has a dot of its own. So the mapping also demands that no dot leaves its
-//! issuer before the issuer's disk has recorded the dot.
+//! `siblings.proof` assumes that each put has a unique dot. The mapping therefore also requires
+//! that a node sends a dot only after its disk has recorded the dot as issued.
 
 use super::objects::{Dots, EMPTY, Instance, NODES, REQUESTS, hidden, known};
 use anyhow::{Context, Result, ensure};
@@ -27,10 +28,10 @@ use std::collections::BTreeSet;
 const CAUSAL_READ: &str = "a read of siblings follows an acknowledged write";
 const STRONG_READ: &str = "a strong read follows an acknowledged write";
 const REPLACEMENT: &str = "a write replaces a sibling";
-/// What a check must reach besides every action.
+/// The situations that a check must reach, in addition to taking every action.
 pub(crate) const SITUATIONS: [&str; 3] = [CAUSAL_READ, STRONG_READ, REPLACEMENT];
 
-/// What has reached the coordinator of a request.
+/// The replies that the coordinator of a request has received.
 #[derive(Clone, Copy, Default)]
 struct Progress {
     /// The coordinator, and the id of the request's messages.
@@ -49,7 +50,7 @@ pub(super) struct Abstraction {
     dots: Dots,
     /// The last dot that each node's disk has recorded as issued.
     issued: [Option<Dot>; NODES],
-    /// The puts that each client had seen at its last answer.
+    /// For each client, the puts that it had seen when it got its last answer.
     seen: [u64; REQUESTS],
 }
 
@@ -65,7 +66,7 @@ impl Abstraction {
     }
 }
 
-/// One step of the world, while the abstract state catches up with it.
+/// One step of the world, for which the matching abstract actions are being taken.
 pub(super) struct Edge<'a> {
     pub(super) instance: &'a mut Instance,
     pub(super) abstraction: &'a mut Abstraction,
@@ -86,7 +87,7 @@ impl Edge<'_> {
         self.instance.protocol().step(&mut self.abstraction.state, self.instance, action, arguments)
     }
 
-    /// The request whose messages have this id at this coordinator.
+    /// Returns the request whose messages have this id at this coordinator.
     fn request(&self, coordinator: u8, id: u64) -> Option<usize> {
         self.abstraction.requests.iter().position(|it| it.address == Some((coordinator, id)))
     }
@@ -103,7 +104,7 @@ impl Edge<'_> {
         Ok(joined)
     }
 
-    /// Forms an object out of the proposals that it includes.
+    /// Makes an object known to the abstract state, by joining the proposals that it includes.
     fn form(&mut self, object: u64) -> Result<u64> {
         if self.value("formed", &[object]) == 0 {
             let mut joined = EMPTY;
@@ -138,7 +139,8 @@ impl Edge<'_> {
                 if from == to { Ok(()) } else { self.check_dots(*from, message) }
             }
             Event::Step { node, input, old, issued, outputs } => {
-                // What a put builds on comes from another owner, or from the coordinator's own replica.
+                // A put builds either on an object that another owner has prepared, or on the
+                // coordinator's own replica.
                 let mut basis = (old, *issued);
                 if let Input::Request(number, request) = input {
                     self.begin(*node, usize::try_from(*number)?, request, outputs)?;
@@ -218,7 +220,8 @@ impl Edge<'_> {
             if self.of("has_proposal", request) == 0 {
                 let old = self.element(old).and_then(|it| self.form(it))?;
                 if self.instance.calls[request].1 && !self.instance.is_strong() {
-                    // A crash has erased the put that had this dot before, which `check_dots` makes sure of.
+                    // If an earlier put had this dot, a crash has erased that put. `check_dots`
+                    // ensures that the dot never left its node.
                     self.abstraction
                         .dots
                         .iter_mut()
@@ -235,7 +238,8 @@ impl Edge<'_> {
         Ok(())
     }
 
-    /// Takes `finish_reading`, if the request has collected any reply.
+    /// Takes the action `finish_reading` if the request has collected any reply, and returns
+    /// whether it did.
     fn finish_reading(&mut self, request: usize) -> Result<bool> {
         let replies = self.abstraction.requests[request].replies;
         let heard: u64 = (0..NODES).filter(|it| replies[*it].is_some()).map(|it| 1 << it).sum();
@@ -245,7 +249,8 @@ impl Edge<'_> {
         Ok(heard != 0)
     }
 
-    /// A request that has fetched builds on what it has found, and any other on `prepared`.
+    /// Takes the action `propose`. A request that has fetched builds on the object that it found,
+    /// and any other request builds on `prepared`.
     fn propose(&mut self, request: usize, prepared: u64, new: u64) -> Result<()> {
         let old = if self.finish_reading(request)? { self.of("found", request) } else { prepared };
         let replaces = !self.instance.is_strong() && hidden(new) != hidden(old);
@@ -257,7 +262,8 @@ impl Edge<'_> {
         let (is_write, is_strong) = (self.of("is_write", request) == 1, self.instance.is_strong());
         let found = self.of("found", request);
         if is_write || is_strong {
-            // A request sends no `Store` if enough owners have replied with what it would store.
+            // A request sends no `Store` if enough owners already have the object that it would
+            // store, so it may not have proposed yet.
             if self.of("has_proposal", request) == 0 {
                 self.propose(request, found, found)?;
             }
@@ -299,7 +305,7 @@ impl Edge<'_> {
         self.step("acknowledge", &[request as u64, stored])
     }
 
-    /// Checks that a message carries no dot that its sender would issue again after a crash.
+    /// Checks that a message carries no dot that its sender could issue again after a crash.
     fn check_dots(&self, sender: u8, message: &Message) -> Result<()> {
         let durable = self.abstraction.issued[usize::from(sender)];
         let is_volatile = |dot: &Dot| {

@@ -1,5 +1,5 @@
-//! Checks that the peers of Dynamo mode refine `protocols/dynamo.proof`: with `siblings.proof` in a table that keeps
-//! siblings, and with `abd.proof` in a strong table.
+//! Checks that the peers of Dynamo mode refine `protocols/dynamo.proof`, as extended by
+//! `siblings.proof` for a table that keeps siblings and by `abd.proof` for a strong table.
 
 mod mapping;
 mod objects;
@@ -32,12 +32,13 @@ fn parse(source: &str) -> Protocol {
     Protocol::parse_with(source, &[("dynamo", SOURCE)]).expect("the tests parse this source")
 }
 
-/// The most owners of the key in a walk.
+/// The maximum number of owners of the key in a walk.
 pub(crate) const OWNERS_MAX: u8 = 6;
-/// How many steps a walk proposes.
+/// The number of steps that a walk proposes.
 const LENGTH: usize = 400;
 
-/// The models that the proofs cover and that have at most so many states, each with its number of states.
+/// Returns the models that the proofs cover and that have at most `states` states, each with its
+/// number of states.
 pub(crate) fn models(states: usize) -> Vec<(String, (Scenario, usize))> {
     // The search of a model that is expected to fail ends early, so its states are not counted.
     let counted = catalog().into_iter().filter(|it| it.expected.is_none());
@@ -50,7 +51,7 @@ pub(crate) fn models(states: usize) -> Vec<(String, (Scenario, usize))> {
 }
 
 pub(crate) fn check_edges((scenario, states): &(Scenario, usize)) -> Finding {
-    // The one more state is that before the choice of a setting.
+    // Add one for the extra state that comes before the choice of a setting.
     explore(&mut Peers::new(scenario.clone()), states + 1)
 }
 
@@ -72,10 +73,11 @@ pub(crate) fn check_walk(seed: u64) -> Finding {
     })
 }
 
-/// The quorums of one setting. By symmetry, it is enough to try the sets of the first and of the last nodes.
+/// A structure for the quorums of one setting. By symmetry, the only node sets that need to be
+/// tried are the first `k` nodes and the last `k` nodes, for each `k`.
 struct Setting {
     table: Table,
-    /// The owners, and in a sloppy quorum as many fallback nodes.
+    /// The number of nodes: the owners and, in a sloppy quorum, the same number of fallback nodes.
     nodes: u64,
 }
 
@@ -108,7 +110,7 @@ impl Structure for Setting {
     }
 }
 
-/// Evaluates the axioms for each setting of which the API promises more than eventual consistency.
+/// Evaluates the axioms for each setting for which the API promises more than eventual consistency.
 pub(crate) fn check_quorums(part: &str) -> Row {
     let (mut finding, mut count) = (Finding::default(), 0);
     let sizes =
@@ -150,7 +152,7 @@ enum Move {
 
 struct Peers {
     scenario: Scenario,
-    /// For each setting.
+    /// The instance for each setting.
     instances: Vec<Instance>,
     coverage: BTreeSet<&'static str>,
 }
@@ -163,7 +165,7 @@ impl Peers {
 }
 
 impl Subject for Peers {
-    /// With the number of the setting, once that is chosen.
+    /// The number of the setting, the world and its abstraction. `None` until a setting is chosen.
     type State = Option<(usize, World, Abstraction)>;
     type Step = Move;
 

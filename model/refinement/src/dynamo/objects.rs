@@ -1,8 +1,13 @@
-//! The meaning of the constants of the proofs of Dynamo mode, for one setting of one scenario.
+//! The interpretation of the constants in the proofs of Dynamo mode, for one setting of one
+//! scenario.
 //!
-//! A node or a request is its number, and a set of them is a bit mask. An object of a table with siblings is two sets
-//! of requests: the puts that it knows, and above them those that it hides. An object of a strong table is its position
-//! in a list. This file defines inclusion and joins itself, so that `Object::join` is checked and not trusted.
+//! A node or a request is represented by its number, and a set of them by a bit mask. An object of
+//! a table with siblings is two sets of requests: the puts that it knows, in the low bits, and the
+//! puts that it hides, in the bits above them. An object of a strong table is represented by its
+//! position in a list.
+//!
+//! This file has its own definitions of inclusion and join, so that `Object::join` is checked
+//! rather than trusted.
 
 use super::{ABD, SIBLINGS};
 use anyhow::{Result, ensure};
@@ -10,9 +15,9 @@ use ringleader_core::dynamo::{Conflicts, Dot, Object, Quorums, Table};
 use ringleader_proof::{Protocol, Structure};
 use ringleader_specs::dynamo::Scenario;
 
-/// The most requests of a scenario.
+/// The maximum number of requests in a scenario.
 pub(super) const REQUESTS: usize = 8;
-/// The most nodes of a scenario.
+/// The maximum number of nodes in a scenario.
 pub(super) const NODES: usize = 8;
 pub(super) const EMPTY: u64 = 0;
 
@@ -24,7 +29,7 @@ pub(super) struct Instance {
     quorums: Quorums,
     /// The client of each request, and whether the request is a put.
     pub(super) calls: Vec<(usize, bool)>,
-    /// The objects so far, in a strong table.
+    /// The objects seen so far, if the table is strong. `None` for a table with siblings.
     stamped: Option<Vec<Object>>,
 }
 

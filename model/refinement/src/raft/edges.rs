@@ -1,4 +1,4 @@
-//! The edges of the Raft models.
+//! Checks the refinement on every edge (state transition) of the Raft models.
 
 use super::mapping::{Mapping, Run};
 use super::{node, production};
@@ -18,15 +18,19 @@ pub(crate) enum RaftModel {
     WithServerOptions(Observed),
 }
 
-/// The models with the server's options may have so many times the states of the others, because they have few edges.
+/// The factor by which a model with the server's options may exceed the limit on states. Such a
+/// model has few edges per state.
 pub(crate) const SERVER_OPTIONS_FACTOR: usize = 2;
 
-/// A refinement needs every edge, so it takes no reduction. The pin of a reduced model is then too small by about this factor.
+/// The typical ratio of a model's unreduced number of states to its pinned number. A refinement
+/// check needs every edge, so it explores a model without reductions.
 const REDUCTION_TYPICAL: usize = 4;
-/// A model whose pin is too small by more than this factor is taken to be infinite.
+/// The highest plausible ratio of a model's unreduced number of states to its pinned number. A
+/// model that exceeds it is assumed to be infinite.
 const REDUCTION_MAX: usize = 50;
 
-/// The safety models with at most so many states, with their names. The proved protocol has no loss of a disk.
+/// Returns the safety models with at most `states_max` states, with their names. Models with disk
+/// loss are excluded, because the proved protocol does not cover it.
 pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
     let is_covered = |it: &Entry| {
         !it.properties().iter().any(|name| name.starts_with("PROGRESS"))
@@ -66,7 +70,8 @@ struct Edges {
 }
 
 impl Subject for Edges {
-    /// The replicas keep their names along a path, as the abstract state requires. Only the key uses symmetry.
+    /// The world's state and the abstract state. The replicas keep their ids along a path, as the
+    /// abstract state requires, so symmetry reduction applies only to the key.
     type State = (State, Run);
     type Step = Action;
 
@@ -128,7 +133,8 @@ mod tests {
         assert!(Observed::catalog().iter().all(|it| names.contains(&it.name)), "{names:?}");
     }
 
-    /// The protocol has no clocks, so this shows that the mapping still judges them.
+    /// The abstract protocol has no clocks. This test shows that the mapping still detects a wrong
+    /// use of the real clocks.
     #[test]
     fn a_wait_that_is_too_short_for_the_drift_breaks_the_refinement() {
         let entry = catalog::quick().into_iter().find(|it| it.name == "wait-too-short").unwrap();

@@ -1,6 +1,7 @@
-//! The structure in which the abstract Raft is executed. A `log` is a node of a tree of entries, and a `nodeset` is a
-//! bit mask. Nothing here calls the core's own rules, because they are what is being checked. The one exception
-//! is the size of a quorum, which `quorums` checks against the protocol's axioms.
+//! The structure in which the abstract Raft is executed. A `log` is a node in a tree of entries,
+//! and a `nodeset` is a bit mask. This module does not call the core's own rules, because those
+//! rules are being checked. The one exception is the size of a quorum, which `quorums` checks
+//! against the protocol's axioms.
 
 use anyhow::{Result, ensure};
 use ringleader_core::group::{Entry, Membership, Payload};
@@ -17,7 +18,8 @@ pub(super) const EMPTY: LogId = 0;
 pub(super) struct Log {
     pub(super) length: u64,
     pub(super) last_term: u64,
-    /// The longest prefix that ends with a configuration, and the voters of that configuration.
+    /// The longest prefix that ends with a configuration entry. `voters` has the voters of that
+    /// configuration.
     config: LogId,
     pub(super) voters: u64,
     parent: LogId,
@@ -29,12 +31,12 @@ pub(super) struct Log {
 pub(super) struct Logs {
     pub(super) nodes: u8,
     all: Vec<Log>,
-    /// What the last entry of each log carries.
+    /// The payload of each log's last entry.
     payloads: Vec<Payload<u32>>,
-    /// The latest term that has occurred, and the length of the longest log.
+    /// The highest term that has occurred. `length_max` is the length of the longest log.
     term_max: u64,
     length_max: u64,
-    /// The greatest numbers that a run has given to a read and to a round.
+    /// The highest number that any run has given to a read. `round_max` is the same for rounds.
     pub(super) read_max: u64,
     pub(super) round_max: u64,
     numbers: FxHashMap<(LogId, Entry<u32>), LogId>,
@@ -73,25 +75,25 @@ impl Logs {
         self.all[position(log)]
     }
 
-    /// What the last entry of a log carries.
+    /// Returns the payload of a log's last entry.
     pub(super) fn payload(&self, log: LogId) -> &Payload<u32> {
         &self.payloads[position(log)]
     }
 
-    /// The last configuration entry of a log, with the length of the log up to that entry.
+    /// Returns the last configuration entry of a log, with the length of the log up to that entry.
     pub(super) fn members(&self, log: LogId) -> Option<(u64, Membership)> {
         let config = self.get(log).config;
         let Payload::Members(members) = self.payload(config) else { return None };
         Some((self.get(config).length, *members))
     }
 
-    /// A log and its prefixes, from the longest on, but for the empty one.
+    /// Returns a log and its nonempty prefixes, longest first.
     pub(super) fn prefixes(&self, log: LogId) -> impl Iterator<Item = LogId> {
         std::iter::successors(Some(log), |it| Some(self.get(*it).parent))
             .take_while(|it| *it != EMPTY)
     }
 
-    /// Makes a term an element of its sort.
+    /// Grows the sort `term` to include this term.
     pub(super) fn note_term(&mut self, term: u64) {
         self.term_max = self.term_max.max(term);
     }
@@ -147,7 +149,8 @@ impl Logs {
 }
 
 impl Structure for Logs {
-    /// The sorts grow with what has occurred, except for the replicas and their sets.
+    /// Returns the size of a sort. Except for `node` and `nodeset`, the sorts grow to include every
+    /// value that has occurred.
     fn size(&self, sort: &str) -> u64 {
         match sort {
             "node" => self.nodes.into(),

@@ -1,13 +1,13 @@
-//! Checks that [`Group`](ringleader_core::group::Group) refines `protocols/leases.proof`, and with it the files that
-//! this one imports: `reads.proof` and `raft.proof`.
+//! Checks that [`Group`](ringleader_core::group::Group) refines `protocols/leases.proof`, and
+//! therefore also the files that it imports: `reads.proof` and `raft.proof`.
 //!
-//! | Module | Holds |
+//! | Module | Contents |
 //! |---|---|
 //! | `logs` | The concrete logs and sets of replicas that the protocol's sorts stand for |
 //! | `mapping` | The abstract actions that account for a replica's writes, syncs, messages, answers and changes of state |
 //! | `quorums` | The check that the core's quorums satisfy the protocol's axioms |
 //! | `stories`, `edges`, `production`, `walks`, `recordings` | The sources of real steps |
-//! | `node`, `turns` | The steps of those sources, as turns of the mapping |
+//! | `node`, `turns` | The conversion of those steps into turns of the mapping |
 
 pub(crate) mod edges;
 mod logs;
@@ -25,7 +25,7 @@ pub(crate) use mapping::SITUATIONS;
 use ringleader_proof::Protocol;
 use std::sync::LazyLock;
 
-/// The names and the sources of the protocols. Each imports the one before it.
+/// The names and the sources of the protocols. Each file imports the previous one.
 const FILES: [(&str, &str); 3] = [
     ("raft", include_str!("../../protocols/raft.proof")),
     ("reads", include_str!("../../protocols/reads.proof")),

@@ -1,4 +1,5 @@
-//! One step of a node of the checker's worlds, as a turn of the mapping. Edges and walks share this.
+//! Converts one step of a node in the checker's worlds into a turn of the mapping. Both `edges` and
+//! `walks` use this module.
 
 use super::mapping::{Event, Mapping, Memory, Run};
 use anyhow::Result;
@@ -20,7 +21,7 @@ pub(super) fn step(
     stimulus: &Stimulus<GroupProtocol>,
 ) -> Result<(Node<GroupProtocol>, Outbox<GroupProtocol>)> {
     let (after, outbox, calls) = node.after_in_full(protocol, stimulus, fsync);
-    // The node's own clock judges the lease, whatever reading the machine has got.
+    // Evaluate the lease by the node's actual clock, even if the machine was given a stale reading.
     let mut turn = mapping.turn(run, node.id, Memory::of(&after.machine, after.now()));
     for call in calls {
         let effects = match call {

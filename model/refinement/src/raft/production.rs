@@ -1,4 +1,4 @@
-//! The edges of the models in which Raft has all of the server's options.
+//! Checks the refinement on every edge of the models in which Raft has all of the server's options.
 
 use super::mapping::{Mapping, Run};
 use super::turns::follow;

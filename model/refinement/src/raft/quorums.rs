@@ -1,8 +1,9 @@
 //! Checks that the core's quorums satisfy the axioms of `raft.proof`, for every size that a group can have.
 //!
-//! A group of 64 voters has too many subsets to try. But whether a set is a quorum depends only on how many voters it
-//! holds. So if any two quorums are disjoint, then so are the smallest one of the lowest ids and the smallest one of
-//! the highest ids, and the axioms are evaluated for those.
+//! A group of 64 voters has too many subsets to try. However, whether a set is a quorum depends
+//! only on how many voters it contains. If any two quorums are disjoint, then so are the minimal
+//! quorum of the lowest ids and the minimal quorum of the highest ids. It is therefore enough to
+//! evaluate the axioms for those extreme quorums.
 
 use super::PROTOCOL;
 use super::logs::{Logs, mask};
@@ -34,7 +35,8 @@ struct Extremes {
 }
 
 impl Extremes {
-    /// The sets of a group with so many voters, and of that group without its last voter.
+    /// Builds the sets for a group with this number of voters, and for that group without its last
+    /// voter.
     fn of(voters: u8) -> Self {
         let mut sets = Vec::new();
         for count in [voters, voters - 1].into_iter().filter(|&count| count > 0) {
@@ -67,7 +69,8 @@ impl Structure for Extremes {
             ("election_quorum" | "commit_quorum" | "adjacent", &[one, other]) => {
                 self.logs.constant(name, &[self.set(one), self.set(other)])
             }
-            // The only log is the empty one. All voters are the largest mask.
+            // The only log is the empty one, and its voters are the whole group. That set has the
+            // largest mask, so it is the last element.
             ("voters", [_]) => self.size("nodeset") - 1,
             _ => self.logs.constant(name, arguments),
         }

@@ -1,5 +1,6 @@
-//! The scripted schedules of the core's tests. They reach what needs more replicas than a model has, and more luck
-//! than a walk has: each of them was written for one rule.
+//! Checks the refinement on the *stories*, which are the scripted schedules of the core's tests.
+//! Each story was written for one rule, and reaches a situation that needs more replicas than a
+//! model has and that a random walk is unlikely to find.
 
 use super::mapping::{Command, Event, Mapping, Memory, Run};
 use super::turns::follow;
@@ -13,10 +14,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 pub(crate) use ringleader_core::group::script::STORIES;
 
-/// A story was written for another protocol or other quorums, so some of it was left out.
+/// The coverage mark for a story that was written for a different protocol or different quorums, so
+/// that part of it had to be skipped.
 pub(crate) const OUTDATED: &str = "a story does not fit the code";
 
-/// Tells a story, and holds each turn against the protocol.
+/// Plays a story, and checks each turn against the abstract protocol.
 pub(crate) fn check(story: &str) -> Finding {
     let (mut stage, mut abstraction, mut steps) = (Stage::new(), None, 0);
     let mut is_outdated = false;
@@ -26,7 +28,8 @@ pub(crate) fn check(story: &str) -> Finding {
             is_outdated = true;
             continue;
         }
-        // A wrong step may make the stage panic. The turns up to there still show what was wrong.
+        // A wrong step may make the stage panic. Check the turns up to that point first, because
+        // they show what went wrong.
         let told = catch_unwind(AssertUnwindSafe(|| stage.command(command)));
         let turns = stage.take_turns();
         if abstraction.is_none() && !turns.is_empty() {
@@ -71,16 +74,18 @@ impl Start {
         })
     }
 
-    /// Its entries up to the end of a term.
+    /// Returns the replica's entries up to the end of a term.
     fn until(&self, term: Term) -> &[Entry<u32>] {
         &self.entries[..self.entries.partition_point(|it| it.term <= term)]
     }
 }
 
-/// Returns an abstract state with the disks from which a story's replicas start, by a run that leads there.
+/// Builds an abstract state that matches the disks with which a story's replicas start, by
+/// constructing an abstract run that leads to it.
 ///
-/// Each term that has entries gets the leader that holds most of them. No entry becomes durable before the last
-/// election, so every replica that has reached a term can vote in it.
+/// The leader of each term that has entries is the replica that holds the most entries of that
+/// term. No entry becomes durable before the last election, so every replica that has reached a
+/// term is able to vote in it.
 fn begin(turns: &[Turn<char>]) -> Result<(Mapping, Run)> {
     let mut ids = BTreeSet::new();
     let starts: Vec<Start> =

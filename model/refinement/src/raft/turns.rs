@@ -1,4 +1,5 @@
-//! The turns that the stories and the models with the server's options report, as turns of the mapping.
+//! Converts the turns that the stories and the models with the server's options report into turns
+//! of the mapping.
 
 use super::mapping::{Command, Event, Mapping, Memory, Run};
 use anyhow::{Context, Result, bail};

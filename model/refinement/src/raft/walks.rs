@@ -1,5 +1,6 @@
-//! Random walks of seven replicas. Each walk draws its own options and its own rates of faults, so that some walks are
-//! calm and get far, and others are not (swarm testing: Groce et al., ISSTA 2012).
+//! Random walks of seven replicas. Each walk chooses its own options and fault rates at random, so
+//! that some walks are calm and get far while others have many faults (swarm testing: Groce et al.,
+//! ISSTA 2012).
 
 use super::mapping::{Mapping, Run};
 use super::node;
@@ -19,13 +20,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 pub(crate) const REPLICAS: u8 = 7;
-/// How many steps a walk proposes.
+/// The number of steps that a walk proposes.
 const LENGTH: usize = 3_000;
-/// When more messages are in flight, the oldest are lost.
+/// The maximum number of messages in flight. Beyond that, the oldest messages are lost.
 const IN_FLIGHT_MAX: usize = 80;
 const FSYNC: Fsync = Fsync::OwnStep { pending_max: 4 };
 
-/// Any replica may leave or join. In the second plan, the last two are log replicas.
+/// Two plans of membership changes, in both of which any replica may leave or join. In the second
+/// plan, the last two replicas are log replicas.
 static PLANS: [[Change; 2 * REPLICAS as usize]; 2] = [plan(REPLICAS), plan(REPLICAS - 2)];
 
 const fn plan(storage_replicas: u8) -> [Change; 2 * REPLICAS as usize] {
@@ -42,14 +44,15 @@ const fn plan(storage_replicas: u8) -> [Change; 2 * REPLICAS as usize] {
     plan
 }
 
-/// One clock may be twice as fast as another, which is the drift that the leases allow.
+/// Clocks of which one may be twice as fast as another, which is the drift that the leases allow.
 const CLOCKS: Clocks = Clocks::Free { fastest: 2, pauses: u8::MAX, longest: 7 };
 const DRIFT: Drift = Drift { parts: 1, of: 3 };
 
 /// The ids of reads and of membership changes begin here, above those of writes.
 const FIRST_REQUEST: u64 = 1_000;
 
-/// Pre-vote, check-quorum and leases. With a promise, only the first replica has a lease.
+/// Chooses random timing rules for pre-vote, check-quorum and leases. If `promise` is set, only the
+/// first replica has a lease.
 fn draw_timing(random: &mut Random) -> Timing {
     let lease = Lease { span: Tick(draw(random, [1, 2, 4])), drift: DRIFT };
     Timing {
@@ -126,15 +129,17 @@ struct Envelope {
 struct Cluster {
     nodes: Vec<Rc<Node<GroupProtocol>>>,
     network: Vec<Rc<Envelope>>,
-    /// Only its count of commands advances, so the budgets of all other requests last for ever.
+    /// The ghost state from which the possible requests are derived. Only its count of commands
+    /// advances, so all other requests are unlimited.
     ghost: Ghost,
     run: Run,
 }
 
 struct Step {
-    /// What happens to one node, or to each if time passes.
+    /// The events of the step. There is one event for a single node, or one for every node if time
+    /// passes.
     stimuli: Vec<(ReplicaId, Stimulus<GroupProtocol>)>,
-    /// The position of a message that leaves the network.
+    /// The position of the message that the step removes from the network, if any.
     consumed: Option<usize>,
 }
 
@@ -202,7 +207,8 @@ enum Kind {
     Election,
     LeaderTimer,
     Request,
-    /// A strong read. It is also what ends a pause, because a late reading of the clock matters most then.
+    /// A strong read. Only a read ends a pause, because that is when a stale clock reading matters
+    /// most.
     Read,
     Chore,
     Time,
@@ -214,15 +220,17 @@ enum Kind {
 
 /// How one walk chooses its steps.
 struct Schedule {
-    /// Each kind, as often as its weight says.
+    /// The kinds of step to draw from. Each kind is repeated in proportion to its weight.
     kinds: Vec<Kind>,
-    /// The replicas on one side of a network partition, as a bit mask. Messages wait until it heals.
+    /// The replicas on one side of a network partition, as a bit mask. Messages between the two
+    /// sides wait until the partition heals.
     side: usize,
-    /// Only time happens to this replica.
+    /// The paused replica, if any. Its clock advances, but it takes no other step.
     paused: Option<ReplicaId>,
-    /// Whether leaders' clocks are always slow and the others always fast. Otherwise each rate keeps changing.
+    /// Whether leaders' clocks are always slow and all other clocks always fast. Otherwise each
+    /// clock's rate keeps changing at random.
     has_worst_drift: bool,
-    /// How many ids the requests have taken.
+    /// The number of request ids used so far.
     requests: u64,
 }
 
@@ -253,7 +261,7 @@ impl Schedule {
         RequestId(FIRST_REQUEST + self.requests)
     }
 
-    /// Advances every clock, by no more than twice as much as any other.
+    /// Returns a step that advances every clock, none by more than twice as much as any other.
     fn pass_time(&self, cluster: &Cluster, random: &mut Random) -> Step {
         let pass = |node: &Rc<Node<GroupProtocol>>| {
             let is_slow =
@@ -363,7 +371,8 @@ impl Schedule {
 mod tests {
     use super::*;
 
-    /// The solver trusts the axioms. This evaluates them for real logs and sets, and the invariants with them.
+    /// The solver assumes the axioms without proof. This test evaluates them, and the invariants
+    /// too, on real logs and sets.
     #[test]
     fn the_states_of_walks_satisfy_the_axioms_and_the_invariants() {
         let mut coverage = BTreeSet::new();

@@ -8,11 +8,12 @@ use ringleader_core::keyspace::{Descriptor, Epoch};
 use ringleader_proof::Structure;
 use ringleader_specs::partition::{Holder, Walk};
 
-/// The most nodes in a model or a walk.
+/// The maximum number of nodes in a model or a walk.
 const HOSTS: u64 = 4;
-/// An abstract node is one store of a real node. A real node loses its disk at most once.
+/// The number of abstract nodes. Each stands for one store of a real node, and a real node loses
+/// its disk at most once.
 pub(super) const NODES: usize = 8;
-/// The abstract keys. They include both sides of every cut in the models.
+/// The tokens of the abstract keys. They include both sides of every split point in the models.
 pub(super) const TOKENS: [u128; 12] = Walk::TOKENS;
 
 pub(super) fn node((id, store): Holder) -> u64 {
@@ -27,7 +28,7 @@ pub(super) fn group_id(group: u64) -> GroupId {
     GroupId(GroupId::FIRST_PARTITION.0 + group)
 }
 
-/// The last key that is not after a token.
+/// Returns the last abstract key whose token is not greater than `token`.
 pub(super) fn key(token: u128) -> u64 {
     TOKENS.iter().skip(1).filter(|it| **it <= token).count() as u64
 }
@@ -36,7 +37,8 @@ pub(super) fn index(element: u64) -> usize {
     usize::try_from(element).expect("a run is short")
 }
 
-/// For each node, the serial number of its storage replica among these members, or 0.
+/// Returns, for each node, the serial number of its storage replica among these members, or 0 if it
+/// has none.
 pub(super) fn seats(members: &[Member]) -> [u64; NODES] {
     let mut seats = [0; NODES];
     for member in members.iter().filter(|it| !it.is_log_replica()) {
@@ -67,7 +69,8 @@ impl Order {
     }
 }
 
-/// The orders become known as the run commits them. No action reads a constant of an order before that.
+/// The structure for one run. Split orders are added as the run commits them, which is safe because
+/// no action reads an order's constants before then.
 #[derive(Clone)]
 pub(super) struct Instance {
     first_serials: [u64; NODES],
@@ -76,7 +79,8 @@ pub(super) struct Instance {
 
 impl Instance {
     pub(super) fn new(first_serials: [u64; NODES]) -> Self {
-        // A sort is never empty, so there is one order that nobody gives: for a group that is never born.
+        // A sort must not be empty, so start with a dummy order that is never given, for a group
+        // that is never created.
         let unused =
             Order { parent: 0, child: Walk::SPLITS_MAX + 1, cut: 0, epoch: 0, seats: [0; NODES] };
         Self { first_serials, orders: vec![unused] }
@@ -86,14 +90,15 @@ impl Instance {
         self.orders.iter().position(|it| it == order).map(|it| it as u64)
     }
 
-    /// Returns the element of a new order. Fails if the axioms exclude that order.
+    /// Adds a new order, and returns its element of the sort `order`. Fails if the axioms exclude
+    /// that order.
     pub(super) fn add(&mut self, order: Order) -> Result<u64> {
         self.orders.push(order);
         PROTOCOL.check_axioms(self).context("the control plane breaks its rules")?;
         Ok(self.orders.len() as u64 - 1)
     }
 
-    /// The groups that may exist so far.
+    /// Returns the number of groups that may exist so far.
     pub(super) fn groups(&self) -> u64 {
         self.orders[1..].iter().map(|it| it.child).max().unwrap_or(0) + 1
     }

@@ -1,17 +1,18 @@
 //! Maps what the nodes do to the actions of `split.proof`.
 //!
-//! | What a node does | Abstract action |
+//! | Step of a node | Abstract action |
 //! |---|---|
-//! | It is the first to apply an entry | `change_voter` as needed, then `commit_write`, `commit_split` or `commit_other` |
-//! | It applies an entry | `apply_write`, `apply_split` or `apply_without_effect`, by what the entry has done |
-//! | It sends or installs a snapshot | `send_snapshot`, `install` |
-//! | Its registry creates or removes a replica | `create_empty`, `remove` |
-//! | It flushes its store, or restarts | `flush`, `crash` |
-//! | It gets a strong read, or answers one with an item | `ask`, `serve` |
+//! | Is the first to apply an entry | `change_voter` as needed, then `commit_write`, `commit_split` or `commit_other` |
+//! | Applies an entry | `apply_write`, `apply_split` or `apply_without_effect`, depending on the entry's effect |
+//! | Sends or installs a snapshot | `send_snapshot`, `install` |
+//! | Creates or removes a replica in its registry | `create_empty`, `remove` |
+//! | Flushes its store, or restarts | `flush`, `crash` |
+//! | Receives a strong read, or answers one with an item | `ask`, `serve` |
 //!
-//! Each new state of a replica must have the epoch, the keys and the items of its abstract image. After each of
-//! these, the node's registry and states must be the abstract ones. Each answer to a client must be the one that the
-//! abstract state gives.
+//! The abstract counterpart of a replica's state is called an *image*. Each new state of a replica
+//! must have the epoch, the keys and the items of its image. After a node has handled an input, its
+//! registry and its replicas' states must match the abstract ones. Each answer to a client must be
+//! the one that the abstract state gives.
 
 use super::PROTOCOL;
 use super::instance::{self, Instance, NODES, Order, TOKENS, index};
@@ -33,7 +34,7 @@ const UNDONE_SPLIT: &str = "a crash that undoes a split";
 const SECOND_SPLIT: &str = "a read from the child of a child";
 const LEASE_READ: &str = "a read under a lease";
 
-/// What a check must reach, besides every action.
+/// The situations that a check must reach, in addition to taking every action.
 pub(crate) const SITUATIONS: [&str; 7] = [
     REFUSED_WRITE,
     REFUSED_READ,
@@ -44,33 +45,36 @@ pub(crate) const SITUATIONS: [&str; 7] = [
     LEASE_READ,
 ];
 
-/// The elements of the enumeration `place`.
+/// An element of the enumeration `place`, whose other element is `DISK`.
 const MEMORY: u64 = 0;
 const DISK: u64 = 1;
 
-/// The node and the group that have got a request, and its id.
+/// The node and the group that received a request, and the request's id.
 type Address = (u64, u64, RequestId);
 
-/// The abstract state, and what its elements stand for. A clone shares what neither side changes.
+/// The abstract state, and the real values that its elements stand for. Clones share their data
+/// until one of them changes it.
 #[derive(Clone)]
 pub(super) struct Mapping {
     state: ringleader_proof::State,
     instance: Arc<Instance>,
-    /// The position of each committed entry.
+    /// The abstract position of each committed entry, keyed by group and log index.
     positions: Arc<BTreeMap<(u64, LogIndex), u64>>,
     /// The value of the write at a position.
     values: Arc<BTreeMap<u64, Value>>,
-    /// The real state that was found equal to each image.
+    /// For each image, the real state that was found to match it.
     images: Arc<Vec<Arc<Content>>>,
-    /// By group and position, an image that was sent as a snapshot.
+    /// The images that were sent as snapshots, keyed by group and position.
     snapshots: Arc<BTreeMap<(u64, u64), u64>>,
-    /// The open requests, each with its abstract read if it is one.
+    /// The pending requests, each with its operation and, for a read, the number of its abstract
+    /// read.
     requests: Arc<BTreeMap<Address, (Operation, u64)>>,
     reads: u64,
 }
 
 impl Mapping {
-    /// The state after a script, whose first facts show the first group on its nodes.
+    /// Builds the mapping's state after a setup script, whose first facts place the first group on
+    /// its nodes.
     pub(super) fn new(script: &[(Holder, Fact)]) -> Result<Self> {
         let (first, mut serials, mut image) = (GroupId::FIRST_PARTITION, [0; NODES], None);
         for (holder, fact) in script {
@@ -95,7 +99,7 @@ impl Mapping {
             reads: 0,
         };
         mapping.compare_image(0, &image)?;
-        // The script counts for no coverage, because every run has it.
+        // Discard the script's coverage, because every run starts with the same script.
         mapping.follow(script, &mut BTreeSet::new())?;
         Ok(mapping)
     }
@@ -121,7 +125,8 @@ impl Mapping {
         self.value(name, arguments) == 1
     }
 
-    /// The value that the write at a position has given to a token. Position 0 stands for the first items.
+    /// Returns the value that the write at a position gave to a token. Position 0 stands for the
+    /// initial items.
     fn value_at(&self, position: u64, token: Token) -> Option<Value> {
         self.values.get(&position).or_else(|| self.images[0].items.get(&token)).copied()
     }
@@ -147,7 +152,8 @@ impl Mapping {
         Ok(())
     }
 
-    /// Checks the next image, which an action has just made, against the real state.
+    /// Checks the image that an action has just created against the real state, and records that
+    /// state.
     fn add_image(&mut self, content: Arc<Content>) -> Result<()> {
         self.compare_image(self.images.len() as u64, &content)?;
         Arc::make_mut(&mut self.images).push(content);
@@ -180,7 +186,7 @@ impl Mapping {
     }
 }
 
-/// One fact of one node, while the abstract state catches up with it.
+/// One fact of one node, for which the matching abstract actions are being taken.
 struct Turn<'a> {
     mapping: &'a mut Mapping,
     node: u64,
@@ -197,12 +203,13 @@ impl Turn<'_> {
         self.coverage.extend(has_arisen.then_some(situation));
     }
 
-    /// The position of the last entry in this node's image of a group.
+    /// Returns the position of the last entry in this node's image of a group.
     fn applied(&self, place: u64, group: u64) -> u64 {
         self.mapping.value("applied", &[self.mapping.value("image_of", &[self.node, place, group])])
     }
 
-    /// How many splits the replicas in this node's memory are past.
+    /// Returns the number of splits that the replicas in this node's memory have applied or skipped
+    /// over.
     fn splits_passed(&self) -> usize {
         let is_passed = |child: &u64| {
             self.mapping.is("is_born", &[*child])
@@ -228,7 +235,8 @@ impl Turn<'_> {
             }
             Fact::SentSnapshot(group) => self.send_snapshot(instance::group(group)),
             Fact::Installed(group, ref view) => self.install(instance::group(group), view),
-            // Peers know a replica by the store in its peer list, so it acts as that node wherever it is.
+            // Use the node and store from the peer list, not the actual ones. Peers identify a
+            // replica by that entry, so it acts as that abstract node wherever it runs.
             Fact::Created(group, member) => {
                 let listed = instance::node((member.node, member.store));
                 self.step("create_empty", &[listed, instance::group(group), member.serial])
@@ -276,7 +284,8 @@ impl Turn<'_> {
             let is_late =
                 !self.mapping.is("is_due", &[element]) && order.seats.map(|it| it != 0) == voters;
             self.note(LATE_SPLIT, is_late);
-            // A split may be refused for other reasons, such as an empty half. Every replica must then refuse it.
+            // A split may also be refused for other reasons, such as an empty half. It is then
+            // committed as an entry without effect, so every replica must refuse it.
             if is_late || matches!(entry.effect, Applied::Forked(..)) {
                 self.step("commit_split", &[node, element, position])?;
                 return Ok(position);
@@ -319,7 +328,7 @@ impl Turn<'_> {
     }
 
     fn install(&mut self, group: u64, (last, content): &View) -> Result<()> {
-        // A snapshot that includes no committed entry is the state at the group's birth.
+        // A snapshot that includes no committed entry holds the group's initial state.
         let position = self.mapping.positions.get(&(group, *last)).copied();
         let position = position.unwrap_or_else(|| self.mapping.value("birth", &[group]));
         let image = *self
@@ -395,7 +404,7 @@ struct Entry<'a> {
     /// The replica's state after the entry.
     view: &'a View,
     command: &'a Option<Command>,
-    /// The order of a split.
+    /// The split order, if the entry is a split.
     order: Option<Order>,
     effect: &'a Applied,
     voters: &'a [Member],

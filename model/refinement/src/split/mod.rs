@@ -24,10 +24,10 @@ pub(crate) static PROTOCOL: LazyLock<Protocol> = LazyLock::new(|| {
 });
 
 pub(crate) const SPLITS_MAX: u64 = Walk::SPLITS_MAX;
-/// How many steps a walk proposes.
+/// The number of steps that a walk proposes.
 const LENGTH: usize = 800;
 
-/// The models with at most so many states, each with its name in a report.
+/// Returns the models with at most `states` states, each with the name that a report uses for it.
 pub(crate) fn models(states: usize) -> Vec<(String, Observed)> {
     let models = Observed::all().filter(|it| (1..=states).contains(&it.states));
     models.map(|it| (format!("the model {}", it.name), it)).collect()
@@ -45,7 +45,8 @@ pub(crate) fn check_edges(model: &Observed) -> Finding {
 }
 
 pub(crate) fn check_walk(seed: u64) -> Finding {
-    // A seed always gives the same walk, so only a walk that fails is taken again to tell its steps.
+    // Describe the steps only if the walk fails, by running it again. A seed always gives the same
+    // walk.
     walk(seed, |_, _| {}).unwrap_or_else(|error| {
         let mut lines = Vec::new();
         drop(walk(seed, |walk, step| {
@@ -60,7 +61,8 @@ fn violation(story: &str, error: &Error) -> Finding {
     Finding::failed(Verdict::Violated, format!("{story} of the proved protocol: {error:#}\n"))
 }
 
-/// Takes one walk. It changes its state in place, because a copy for each step would take most of the time.
+/// Runs one walk. The state is changed in place, because copying it for each step would take most
+/// of the time.
 fn walk(seed: u64, mut before_step: impl FnMut(&Walk, &Move)) -> Result<Finding> {
     let random = &mut Random::new(seed);
     let (mut walk, script) = Walk::start(random);

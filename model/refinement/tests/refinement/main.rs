@@ -1,4 +1,4 @@
-//! `prove`, from its arguments to its exit code.
+//! End-to-end tests of `prove`, from its arguments to its exit code.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -14,7 +14,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// Runs the program, demands an exit code, and returns all output.
+/// Runs the program, asserts its exit code, and returns all of its output.
 #[track_caller]
 fn prove(arguments: &[&str], code: i32) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_prove"))
@@ -147,7 +147,8 @@ fn splits_refine_their_proof() {
     assert!(said.contains("a read under a lease"), "{said}");
 }
 
-/// The recordings are those of real clusters: one unchanged, and two with a mutant of the server's driver.
+/// The recordings come from real clusters: one that ran the unchanged server, and two that ran a
+/// mutant of the server's driver.
 #[test]
 fn recordings_of_real_clusters_are_judged() {
     let directory = TempDir::new().unwrap();

@@ -1,4 +1,5 @@
-//! Made-up recordings: a correct run of three replicas, followed by one wrong step.
+//! Tests with synthetic recordings, each of which is a correct run of three replicas followed by
+//! one wrong step.
 
 use crate::prove;
 use ringleader_core::group::{
@@ -66,7 +67,8 @@ fn started(id: ReplicaId, disk: Durable<u32>) -> Event {
     Event::Started(PeerId::new(id, 0), disk.into())
 }
 
-/// A follower's state in term 1, with a log of this length, after `change`.
+/// Returns the event that records a follower's state in term 1, with a log of this length, as
+/// modified by `change`.
 fn reached(length: u64, change: impl FnOnce(&mut State)) -> Event {
     let config = Config::new(FOLLOWER, ReplicaSet::first(3));
     let new = Group::recover(&config, Recovered::default(), Tick(0), &mut Effects::new());
@@ -76,14 +78,15 @@ fn reached(length: u64, change: impl FnOnce(&mut State)) -> Event {
     Event::Reached(state)
 }
 
-/// A state with both entries.
+/// Returns the event that records a state with both entries in the log.
 fn progressed(is_leader: bool, commit: u64, applied: u64) -> Event {
     reached(2, |it| {
         (it.is_leader, it.commit, it.applied) = (is_leader, LogIndex(commit), LogIndex(applied));
     })
 }
 
-/// Replica 0 leads term 1, and commits two entries with replica 1, which does not learn of that.
+/// Returns a run in which replica 0 leads term 1, and commits two entries together with replica 1.
+/// Replica 1 does not learn of the commit.
 fn correct_run() -> [Turns; 3] {
     let ask = Message::RequestVote { term: TERM, log_end: end(0), by_transfer: false };
     let vote = Message::Vote { term: TERM };
@@ -118,12 +121,13 @@ fn correct_run() -> [Turns; 3] {
     turns
 }
 
-/// The follower learns of the commit.
+/// Returns a turn in which the follower learns of the commit.
 fn learns(commit: u64, applied: u64) -> Vec<Event> {
     vec![Event::Received(LEADER, append(2, &[], 2)), progressed(false, commit, applied)]
 }
 
-/// Checks the correct run with more turns of one replica. A turn that is a start begins another process.
+/// Checks the correct run, extended by more turns of one replica. A turn with a `Started` event
+/// begins a new process.
 #[track_caller]
 fn judge(id: ReplicaId, more: Turns, code: i32) -> String {
     let (mut run, directory) = (correct_run(), TempDir::new().unwrap());
@@ -165,7 +169,8 @@ fn correct_steps_hold() {
     let allowed = Event::Received(LEADER, Message::Trim { term: TERM, end: end(1) });
     judge(FOLLOWER, vec![learns(2, 0), vec![allowed, logged(3, trim(1))]], 0);
 
-    // A log replica leaves committed entries on its disk when it restarts. Any other must have applied them.
+    // A log replica may restart with committed entries left on disk and not loaded. A storage
+    // replica must have applied such entries.
     let mut released = disk(Some(LEADER), &COMMANDS);
     released.log.release(LogIndex(2));
     let restart = vec![started(FOLLOWER, released)];

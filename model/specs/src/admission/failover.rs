@@ -88,7 +88,7 @@ pub enum Action {
     Flood {
         server: usize,
     },
-    /// The router obtains a token for a request that is then cancelled.
+    /// The router obtains a token for a request that is then canceled.
     Lease {
         server: usize,
     },

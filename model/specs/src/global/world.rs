@@ -56,7 +56,7 @@ pub(super) struct Late {
 pub(super) struct World {
     pub(super) regions: Vec<Region>,
     pub(super) late: Option<Late>,
-    /// How many events of each script have happened.
+    /// The number of events of each script that have happened.
     pub(super) done: [u8; 4],
     /// The property that a step has violated.
     pub(super) violated: Option<&'static str>,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 /// A node and the id of its store. A node that loses its disk gets a new store id.
 pub type Holder = (NodeId, u64);
 
-/// One thing that has happened on a node.
+/// An event that has happened on a node.
 #[derive(Clone, Debug)]
 pub enum Fact {
     /// A replica has applied an entry.

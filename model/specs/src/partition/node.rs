@@ -1,4 +1,5 @@
-//! One node: the core's [`Registry`], its replicas and their states, driven as the server's host drives them.
+//! A node of the partition models: the core's [`Registry`], its replicas and their states, driven
+//! in the same way as by the server's host.
 //!
 //! The store holds the registry and the state of every replica. A flush makes the whole store
 //! durable at once, and a crash reverts it to the last flush. A forked replica starts only after a

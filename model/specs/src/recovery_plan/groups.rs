@@ -1,5 +1,5 @@
-//! The state of the groups, and the log entries that change it. It is a small copy of what the tables do: the key space
-//! has four tokens that matter, and a number stands for the items of each.
+//! The state of the groups, and the log entries that change it. This is a miniature of the real
+//! tables: the key space has only four tokens, and one number stands for all items of a token.
 
 use ringleader_core::history::{Creations, Generation};
 use ringleader_core::host::GroupId;
@@ -10,31 +10,34 @@ use std::collections::BTreeSet;
 
 pub(super) const HOME: GroupId = GroupId(0);
 
-/// A split falls between two of these tokens.
+/// The tokens of the key space. Every split falls between two of them.
 pub(super) const TOKENS: [Token; 4] = [Token(0), Token(1), Token(2), Token(3)];
 
-/// The name that all tables are created with, and those under which they are set aside.
+/// The name with which every table is created. `OTHER_NAMES` has the names under which tables are
+/// set aside.
 const NAME: &str = "orders";
 const OTHER_NAMES: [&str; 4] = ["orders.0", "orders.1", "orders.2", "orders.3"];
 
-/// For each token, how recent its items are. Each fork is followed by a write, and 0 stands for no items.
+/// For each token, the version of its items, or 0 if it has none. Each fork is followed by a write,
+/// which raises the version.
 pub(super) type Items = [u8; TOKENS.len()];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Group {
     pub(super) parts: Vec<Part>,
     pub(super) creations: Creations,
-    /// The tables that a home group has created, or has recorded since. Only the properties read this.
+    /// The tables that a home group has created or later recorded. Only the properties read this
+    /// field.
     pub(super) seen: BTreeSet<usize>,
-    /// The items that a group has got before it becomes a partition.
+    /// The rescued items that a group has received before it becomes a partition.
     pub(super) rescued: Items,
     pub(super) is_rewound: bool,
 }
 
-/// What a group holds of a table.
+/// A group's part of one table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Part {
-    /// Tables are numbered in the order of their creation.
+    /// The table's number. Tables are numbered in the order of their creation.
     pub(super) table: usize,
     pub(super) generation: Option<Generation>,
     pub(super) is_deleted: bool,
@@ -46,13 +49,13 @@ pub(super) struct Part {
     pub(super) items: Items,
 }
 
-/// The items of the tokens in a range.
+/// Returns only the items whose tokens are in a range.
 pub(super) fn within(items: Items, range: KeyRange) -> Items {
     std::array::from_fn(|it| if range.contains(TOKENS[it]) { items[it] } else { 0 })
 }
 
 impl Part {
-    /// A table in its home group.
+    /// Returns the part that represents a table in its home group.
     pub(super) fn root(table: usize, generation: Option<Generation>, items: Items) -> Self {
         Self {
             table,
@@ -67,7 +70,8 @@ impl Part {
         }
     }
 
-    /// Detaches the table, or splits the partition after a token. Returns the child's part, unless the group refuses.
+    /// Splits the partition after a token, or detaches the table if `after` is `None`. Returns the
+    /// child's part, or `None` if the group refuses.
     pub(super) fn fork(&mut self, child: GroupId, after: Option<Token>) -> Option<Self> {
         let owned = self.owned.filter(|_| !self.is_deleted)?;
         let (kept, given) = match after {
@@ -98,7 +102,7 @@ impl Part {
         descriptors.for_each(|it| it.epoch.0 += first.0.saturating_sub(present));
     }
 
-    /// What a survey reports of this part in a group.
+    /// Returns what a survey would report about this part in a group.
     fn surveyed(&self, group: GroupId, creations: &Creations) -> recovery::Part<'static> {
         let mut part = recovery::Part::default();
         part.source = (self.table as u128, None);

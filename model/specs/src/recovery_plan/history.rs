@@ -1,5 +1,6 @@
-//! The life of a cluster before a loss: clients create a table, it is detached and split, they change or delete it, and
-//! they create it again. The survivor of each group stops following that life at any moment.
+//! The history of a cluster before a loss. Clients create a table, which is detached and split.
+//! They then change or delete the table, and create it again. The replica of each group that will
+//! survive the loss may stop receiving entries at any moment.
 
 use super::groups::{Group, HOME, Items, Part, TOKENS};
 use super::{Bounds, State};
@@ -15,14 +16,14 @@ pub(super) enum Event {
     Delete,
     /// A partition applies the home group's schema, or the deletion.
     Propagate(GroupId),
-    /// The home group notes that all partitions have done so.
+    /// The home group records that all partitions have applied the schema or the deletion.
     Confirm,
     /// The group's survivor gets no more entries.
     FallBehind(GroupId),
 }
 
 impl State {
-    /// The table that clients know by its name.
+    /// Returns the table that the name refers to.
     fn named(&self) -> Option<&Part> {
         self.groups[&HOME].parts.iter().find(|it| !it.is_set_aside)
     }
@@ -66,7 +67,7 @@ impl State {
             }
             Event::Create => {
                 let home = self.groups.get_mut(&HOME)?;
-                // The proposer may not have heard of a new era.
+                // Use era 0, because the proposer may not have heard of a newer era.
                 let generation =
                     (self.tables >= bounds.old_tables).then(|| home.creations.next(Era(0)));
                 generation.inspect(|&it| home.creations.record(it));
@@ -104,7 +105,8 @@ impl State {
         Some(())
     }
 
-    /// Removes a table from its home group. The control plane then deletes the partitions, except on a node that is away.
+    /// Removes a table from its home group. The control plane then deletes the table's partitions,
+    /// except for replicas on an unreachable node.
     fn drop_table(&mut self, position: usize) {
         let table = self.groups.entry(HOME).or_default().parts.remove(position).table;
         self.groups.retain(|&id, it| id == HOME || it.parts[0].table != table);

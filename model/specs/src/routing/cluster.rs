@@ -12,26 +12,27 @@ use std::collections::BTreeMap;
 
 pub(super) const HOME: GroupId = GroupId(0);
 
-/// The number of a table or a global index among those that have had its name.
+/// An incarnation of a name: the sequence number of a table or global index among all that have had
+/// that name.
 pub(super) type Life = u8;
 
-/// What operators and the control plane do.
+/// An action of an operator or of the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Event {
     Create,
     /// The home group hands all tokens to a partition.
     Detach,
-    /// The owner of a token hands the higher ones to a new partition.
+    /// The owner of this token hands all higher tokens to a new partition.
     Split(u128),
     /// The home group begins the deletion.
     Delete,
-    /// The partitions have the deletion, and the name is free.
+    /// The partitions have applied the deletion, and the name becomes free.
     Confirm,
     /// The deleted partitions are removed from their nodes.
     Sweep,
     /// All disks are copied.
     Save,
-    /// All groups go back to those copies, and the router is not told.
+    /// All groups are rolled back to the copies from `Save`, and the router is not told.
     RollBack,
     /// The router learns that a new era has begun.
     Announce,
@@ -60,7 +61,7 @@ pub(super) struct Command {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Group {
-    /// The home group has none while the name is free.
+    /// The table that the group holds. `None` in the home group while the name is free.
     life: Option<Life>,
     owned: Option<Descriptor>,
     children: Vec<Route>,
@@ -78,7 +79,7 @@ impl Group {
 pub(super) struct Cluster {
     groups: BTreeMap<GroupId, Group>,
     next_group: GroupId,
-    /// Counts the events. It stands for the applied index of each group.
+    /// The number of events so far, which stands for the applied index of every group.
     pub(super) applied: LogIndex,
     /// How often each write has taken effect in this history.
     pub(super) executions: [u8; WRITES],
@@ -94,7 +95,7 @@ impl Cluster {
         }
     }
 
-    /// The table that has the name, unless its deletion has begun.
+    /// Returns the table that has the name, unless its deletion has begun.
     pub(super) fn live(&self) -> Option<Life> {
         Some(&self.groups[&HOME]).filter(|it| !it.is_deleted)?.life
     }
@@ -111,7 +112,8 @@ impl Cluster {
         self.groups[&HOME].children.first().map(|it| it.group)
     }
 
-    /// What the control plane lists: the latest table that has partitions, and those partitions.
+    /// Returns the control plane's listing: the latest table that has partitions, and the routes to
+    /// those partitions.
     pub(super) fn routes(&self) -> Option<(Life, Vec<Route>)> {
         let life = self.groups.iter().next_back().filter(|it| *it.0 != HOME)?.1.life?;
         let partitions = self.groups.iter().filter(|it| *it.0 != HOME && it.1.life == Some(life));
@@ -119,7 +121,7 @@ impl Cluster {
         Some((life, routes.collect()))
     }
 
-    /// Changes the groups. `life` is the number for a new table.
+    /// Applies an event to the groups. `life` is the number to give a new table.
     pub(super) fn undergo(&mut self, event: Event, life: Life) -> Option<()> {
         self.applied = self.applied.next();
         let home = self.groups.get_mut(&HOME)?;
@@ -155,7 +157,7 @@ impl Cluster {
         Some(())
     }
 
-    /// `None` if the group does not exist.
+    /// Answers a read, or returns `None` if the group does not exist.
     pub(super) fn read(&self, group: GroupId, token: Token) -> Option<Answer> {
         let group = self.groups.get(&group)?;
         Some(match group.life.filter(|_| !group.is_deleted) {
@@ -167,7 +169,7 @@ impl Cluster {
         })
     }
 
-    /// `None` if the group does not exist.
+    /// Executes a write, or returns `None` if the group does not exist.
     pub(super) fn write(&mut self, group: GroupId, command: Command) -> Option<Answer> {
         let answer = self.read(group, command.token)?;
         let sessions = &mut self.groups.get_mut(&group)?.sessions;

@@ -1,8 +1,9 @@
 //! The models of a router's maps and retries. The properties are listed in [`ringleader_core::routing`].
 //!
-//! A script splits, deletes and creates a table or a global index, or takes the groups back, while clients send their
-//! requests through one router. An answer may be on its way for any time, and an eventual read may reach a replica that
-//! lags. Once all that is over, two more requests probe the quiet cluster with the map that is left.
+//! A script splits, deletes and creates a table or a global index, or rolls the groups back, while
+//! clients send their requests through one router. An answer may be delayed indefinitely, and an
+//! eventual read may reach a lagging replica. Once the script and the clients have finished, two
+//! more requests, the *probes*, test the quiet cluster with the map that the router is left with.
 
 mod cluster;
 mod router;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 const CLIENTS: usize = 2;
 
-/// Only the first request of a client may be a write.
+/// The maximum number of writes. Only a client's first request may be a write.
 const WRITES: usize = CLIENTS;
 
 /// The tokens of the probes, which lie on each side of the scripts' splits.
@@ -31,7 +32,7 @@ const TOKENS: [u128; 3] = [5, 15, 25];
 
 const PROBES: u8 = 2;
 
-/// How many answers may come from replicas that lag.
+/// The maximum number of answers from lagging replicas.
 const LAGS_MAX: u8 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,13 +50,14 @@ type Job = (Kind, u128);
 #[derive(Clone, Copy)]
 struct Scenario {
     is_index: bool,
-    /// These events lead to the initial state.
+    /// The events that are played to build the initial state.
     beginning: &'static [Event],
     script: &'static [Event],
     clients: [&'static [Job]; CLIENTS],
-    /// How many attempts may fail, although their group exists.
+    /// The maximum number of attempts that fail even though their group exists.
     failures: u8,
-    /// Whether the control plane's list of partitions, which may lag, reaches the router once.
+    /// Whether the router receives the control plane's list of partitions once. That list may be
+    /// stale.
     looks_up: bool,
 }
 
@@ -182,31 +184,33 @@ fn spec(name: &'static str, question: &'static str, model: Scenario) -> Builder<
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Client {
-    /// How many of its requests have begun.
+    /// The number of the client's requests that have begun.
     begun: u8,
     request: Option<Routing>,
-    /// Whether the name has been without a live table during the request.
+    /// Whether the name had no live table at some moment during the request.
     may_miss: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct World {
     cluster: Arc<Cluster>,
-    /// An earlier state of the groups, which replicas that lag and the control plane show.
+    /// An earlier state of the groups, as seen by lagging replicas and the control plane.
     lagging: Option<Arc<Cluster>>,
     saved: Option<Arc<Cluster>>,
     events: usize,
     lives: Life,
     maps: Maps,
-    /// The floor of the home group.
+    /// The router's floor for the home group: the lowest applied index that it accepts for an
+    /// eventual read.
     floor: Floor,
     clients: [Client; CLIENTS],
-    /// A copy of a write that no router waits for, and that may reach its group at any time.
+    /// A copy of a write that no router is waiting for. It may reach its group at any time.
     delayed: Option<(GroupId, Command)>,
     failures: u8,
     lags: u8,
     has_looked_up: bool,
-    /// How many probes have ended. Only the properties read the remaining fields.
+    /// The number of probes that have ended. The fields after this one are read only by the
+    /// properties.
     probes: u8,
     has_failed_probe: bool,
     is_refused: [bool; WRITES],
@@ -244,7 +248,7 @@ impl Scenario {
         }
         match event {
             Save => world.saved = Some(Arc::clone(&world.cluster)),
-            // The nodes restart, so no copy of a write outlasts this.
+            // A rollback restarts the nodes, so no delayed copy of a write survives it.
             RollBack => {
                 (world.cluster, world.lagging, world.delayed) = (world.saved.take()?, None, None);
             }
@@ -266,7 +270,7 @@ impl Scenario {
             && world.clients.iter().zip(self.clients).all(is_done)
     }
 
-    /// Judges what a client is told.
+    /// Checks the result that a client receives against the properties, and ends its request.
     fn tell(&self, world: &mut World, client: usize, job: Job, told: Told) {
         let Client { begun, may_miss, .. } = world.clients[client];
         let is_probe = usize::from(begun) > self.clients[client].len();
@@ -295,7 +299,8 @@ impl Scenario {
             Client { begun: begun - u8::from(is_probe), request: None, may_miss: false };
     }
 
-    /// `ROUTE-3`. The groups of one life have ids above those of all earlier lives.
+    /// Checks `ROUTE-3`: the router's map has partitions of only one `Life`. The groups of each
+    /// life have higher ids than those of all earlier lives.
     fn has_one_life(&self, world: &World) -> bool {
         let Some(map) = world.maps.table(&()) else { return true };
         let Some(owners) = map.owners(self.source(0).1.as_ref()) else { return true };

@@ -10,23 +10,26 @@ use ringleader_core::routing::{
 };
 use std::time::Duration;
 
-/// All tables have one name, as do all indexes. The schema and the links do not matter.
+/// The router's maps, with unit types throughout. All tables have the same name, as do all indexes,
+/// and the schema and the links do not matter.
 pub(super) type Maps = routing::Maps<(), (), (), ()>;
 
-/// What each delay is stretched to, so that a few of them exhaust a request's time.
+/// The time that the model charges for any nonzero delay. It is long enough that a few delays
+/// exhaust a request's time limit.
 const DELAY: Duration = Duration::from_millis(1_500);
 
-/// What a client is told.
+/// The result that a client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Told {
     Served(Life),
     Missing,
-    /// The request has had no effect. With a miss, its last attempt has ended in that way.
+    /// The request has had no effect. The `Miss`, if any, says how its last attempt ended.
     Refused(Option<Miss>),
     Unknown,
 }
 
-/// What comes back from an attempt: an answer with the applied index of its replica, or a miss.
+/// The outcome of an attempt: either an answer with the applied index of the replica that gave it,
+/// or a miss.
 pub(super) type Outcome = Result<(Answer, LogIndex), Miss>;
 
 /// A request in the router.
@@ -34,7 +37,8 @@ pub(super) type Outcome = Result<(Answer, LogIndex), Miss>;
 pub(super) struct Routing {
     pub(super) job: Job,
     backoff: (Backoff, Duration),
-    /// The next four fields belong to the attempts at one group.
+    /// The group that the request is being sent to. The next four fields describe the attempts at
+    /// this group.
     pub(super) group: GroupId,
     attempts: (Attempts, Duration),
     reading: (Reading, Duration),
@@ -50,7 +54,8 @@ fn elapsed(waited: Duration) -> Elapsed {
 }
 
 impl Routing {
-    /// `sequence` is higher than that of the client's earlier requests.
+    /// Creates the state of a new request. `sequence` must be higher than that of the client's
+    /// earlier requests.
     pub(super) fn new(job: Job, group: GroupId, sequence: u64) -> Self {
         let (request, reading) = match job.0 {
             Kind::Write => (routing::Request::InSession, Reading::Strong),
@@ -74,7 +79,8 @@ impl Routing {
         self.reading.0.needs_leader() || self.is_below_floor
     }
 
-    /// The command of a write, which has this number and is sent by this client.
+    /// Returns the command to send if this request is a write. `write` is the write's number, and
+    /// `client` is its sender.
     pub(super) fn command(&self, write: usize, client: usize) -> Option<Command> {
         let session = (self.job.0 == Kind::Write).then_some((client as u128, self.sequence));
         let command = Command { write, token: Token(self.job.1), session };
@@ -83,12 +89,15 @@ impl Routing {
 }
 
 impl Scenario {
-    /// The table's id, and the index. The lives of an index all belong to one table.
+    /// Returns the table id and the index that a life refers to. All lives of an index belong to
+    /// the same table.
     pub(super) fn source(&self, life: Life) -> (u128, Option<()>) {
         if self.is_index { (0, Some(())) } else { (life.into(), None) }
     }
 
-    /// Each table has a key schema of its own. A key that does not fit the cached schema gets the token 0.
+    /// Returns the group to which the router's map sends a token. Each table has its own key
+    /// schema, so if the cached schema belongs to another table, the key does not fit it and gets
+    /// the token 0.
     pub(super) fn owner(&self, world: &World, token: u128) -> GroupId {
         let Some(map) = world.maps.table(&()) else { return HOME };
         let fits = world.cluster.live().is_none_or(|it| self.source(it).0 == map.id);
@@ -96,7 +105,7 @@ impl Scenario {
         owners.map_or(HOME, |it| it.at(Token(if fits { token } else { 0 })).1)
     }
 
-    /// Takes in the outcome of an attempt. Returns what the client is told, if the request has ended.
+    /// Handles the outcome of an attempt. Returns the client's result if the request has ended.
     pub(super) fn receive(
         &self,
         world: &mut World,

@@ -1,6 +1,8 @@
-//! One group on three nodes, each with the real [`Sleep`]. It starts asleep, with node 0 as its leader.
+//! The model of one group on three nodes, each with the real [`Sleep`]. The group starts asleep,
+//! with node 0 as its leader.
 //!
-//! A timer fires only where it would in real time, so a trap cannot be left by a timer that fires early.
+//! A timer fires only in states where it could fire in real time. Otherwise a timer that fired
+//! early could lead out of a trap, and so hide it.
 
 use crate::cluster::{self, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World};
 use ringleader_core::group::{Config, Durable, Group, Message, Request, Timer};
@@ -18,11 +20,11 @@ const NODES: [u8; 3] = [0, 1, 2];
 pub(super) enum Fault {
     Restart,
     RestartFollower,
-    /// The replica stops for good, but its node goes on.
+    /// The replica stops permanently, but its node keeps running.
     Halt,
-    /// The node may return, or not.
+    /// The node is cut off from the network, and may or may not return.
     Isolate,
-    /// The beats of the next node are lost until it counts as silent.
+    /// The node misses the beats of the next node, until it regards that node as silent.
     MissBeats,
 }
 
@@ -31,9 +33,9 @@ pub(super) struct Sleepers {
     /// Whether node 2 holds a log replica.
     pub(super) has_log_replica: bool,
     pub(super) faults: &'static [Fault],
-    /// A run has at most one of these requests.
+    /// The possible requests, of which a run has at most one.
     pub(super) requests: &'static [Request<()>],
-    /// How many resignations a beat lists.
+    /// The maximum number of resignations that a beat lists.
     pub(super) listed: usize,
 }
 
@@ -41,7 +43,7 @@ pub(super) struct Sleepers {
 struct Node {
     raft: Shared<Raft<()>>,
     sleep: Shared<Sleep>,
-    /// The host withholds the timers. Only [`Output`]s change this.
+    /// Whether the host is suppressing the replica's timers. Only [`Output`]s change this flag.
     is_paused: bool,
     is_halted: bool,
     starts: u64,
@@ -75,18 +77,19 @@ impl Node {
     }
 }
 
-/// The nodes whose replicas run and can reach each other.
+/// Returns the nodes that are connected and whose replicas are running.
 fn working(state: &State<Sleepers>) -> impl Iterator<Item = &Node> + Clone {
     let all = NODES.into_iter().zip(&state.nodes.all);
     all.filter(|(id, node)| state.network.is_connected(*id) && !node.is_halted).map(|it| it.1)
 }
 
-/// Whether a leader sends heartbeats that reach this node.
+/// Returns whether this node receives heartbeats from some leader.
 fn hears_heartbeats(state: &State<Sleepers>, id: u8) -> bool {
     state.network.is_connected(id) && working(state).any(|it| it.leads() && !it.is_paused)
 }
 
-/// The goal of `PROGRESS-6`: a working node leads, and the working nodes have committed its whole log.
+/// Returns whether the goal of `PROGRESS-6` is reached: a working node leads, and all working nodes
+/// have committed its whole log.
 pub(super) fn is_led(state: &State<Sleepers>) -> bool {
     working(state).filter(|it| it.leads()).any(|leader| {
         let (term, last) = (leader.raft.group.term(), leader.raft.group.log().last());
@@ -94,8 +97,10 @@ pub(super) fn is_led(state: &State<Sleepers>) -> bool {
     })
 }
 
-/// The goal of `SLEEP-1`. A halted replica answers no notice, so its group stays awake. A log replica
-/// starts no election, so nothing tells a sleeping leader that it is awake.
+/// Returns whether the goal of `SLEEP-1` is reached: every working replica is up to date and
+/// asleep. There are two exceptions. A group with a halted replica may stay awake, because that
+/// replica answers no sleep notice. A log replica may stay awake too, because it starts no
+/// election, and so a sleeping leader never learns that it is awake.
 pub(super) fn is_at_rest(state: &State<Sleepers>) -> bool {
     let Some(leader) = working(state).find(|it| it.leads()) else { return false };
     let (term, last) = (leader.raft.group.term(), leader.raft.group.log().last());
@@ -128,7 +133,7 @@ impl Sleepers {
         }
     }
 
-    /// Calls the node's [`Sleep`], and does what it says.
+    /// Calls the node's [`Sleep`], and carries out its outputs.
     fn consult<T>(
         state: &mut State<Self>,
         id: u8,

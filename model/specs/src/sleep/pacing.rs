@@ -1,4 +1,5 @@
-//! Mass waking: one node follows several sleeping groups whose leaders are all on another node.
+//! The model of many groups waking at once. One node is a follower in several sleeping groups,
+//! whose leaders are all on one other node.
 
 use crate::Spec;
 use crate::cluster::{self, Raft};
@@ -24,7 +25,8 @@ struct State {
     sleep: Sleep,
     /// The incarnation of the leaders' node.
     starts: u64,
-    /// How many groups the last action woke, and whether it left an append waiting.
+    /// The number of groups that the last action woke. `append_waits` says whether that action left
+    /// an append waiting.
     woken: usize,
     append_waits: bool,
 }

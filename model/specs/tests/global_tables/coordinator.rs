@@ -1,7 +1,8 @@
 //! Drives the [turns](Turn) of the home groups' leaders, as `impl/server/src/global/coordinator.rs` does.
 //!
-//! A leader remembers only which invitations its peers have heard of, and a region that is cut off has been silent for
-//! too long. The model `global-contact` checks what a leader does with the rest of its memory, and with marks.
+//! In these models, a leader remembers only which invitations its peers have heard of, and a region
+//! that is cut off always counts as having been silent for too long. The model `global-contact`
+//! checks how a leader uses the rest of its memory and its history marks.
 
 use crate::region::{Order, Region, region_of};
 use crate::{Scenario, World};
@@ -17,11 +18,12 @@ pub(crate) enum Rule {
     KnownToAll,
     /// A silent replica is removed only by a region that a client has asked to remove it.
     OnlyIfDismissed,
-    /// Removals use the commands of feature level 7. Logs still hold the earlier ones, which must keep their results.
+    /// Removals use the commands of feature level 7. Existing logs may still hold the earlier
+    /// commands, whose results must not change.
     Level7,
 }
 
-/// One step of a leader. The first number is its region.
+/// One step of a leader. The first field is the leader's region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Job {
     Exchange(usize, MemberId),
@@ -30,12 +32,14 @@ pub(crate) enum Job {
     Reconcile(usize),
 }
 
-/// A turn that waits for a message or a command, which arrives at any later time, or never.
+/// A turn that is waiting for a delayed message or command, which may arrive at any later time, or
+/// never.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Late {
-    /// An exchange, with its sender's state at the time.
+    /// The request of an exchange, with the sender's state at the time of sending.
     Request { sender: Region, turn: Turn, call: Call },
-    /// The answer to that: the peer's state, or `None` if the peer's region has no such table.
+    /// The response to such a request. `answer` is the peer's state, or `None` if the peer's region
+    /// has no such table.
     Response { own: MemberId, peer: MemberId, turn: Turn, answer: Option<Region> },
     /// The command with which a replica that is leaving deletes its table.
     Delete(MemberId, Removal),
@@ -52,7 +56,7 @@ struct Leader {
 }
 
 impl World {
-    /// The steps that the leaders may try.
+    /// Returns the steps that the leaders may try.
     pub(crate) fn jobs(&self) -> Vec<Job> {
         let mut jobs = Vec::new();
         for (at, region) in self.regions.iter().enumerate() {
@@ -75,7 +79,7 @@ impl World {
 }
 
 impl Scenario {
-    /// Has a region execute an order. `None` if it refuses.
+    /// Executes an order in a region. Returns `None` if the region refuses it.
     pub(crate) fn order(&self, world: &mut World, at: usize, order: Order) -> Option<()> {
         let order =
             if self.lacks == Some(Rule::Level7) { Order::Earlier(order.into()) } else { order };
@@ -87,7 +91,8 @@ impl Scenario {
         Some(())
     }
 
-    /// Runs a job to its end. If it `is_delayed`, it stops at the first call that can be late, which is returned.
+    /// Runs a job to completion. If `is_delayed` is true, stops instead at the first call that can
+    /// be delayed, and returns that call.
     pub(crate) fn run(&self, world: &mut World, job: Job, is_delayed: bool) -> Option<Late> {
         let (Job::Exchange(at, _) | Job::Send(at, _) | Job::Reconcile(at)) = job;
         let region = world.regions[at].clone();
@@ -113,7 +118,7 @@ impl Scenario {
         self.proceed(world, Leader { own, peer, turn, answer: None }, Reply::Done, is_delayed)
     }
 
-    /// The log takes one batch, and so does each of the two passes.
+    /// Sends one batch from the log to a peer, and one batch from each of the two passes.
     fn send(&self, world: &mut World, at: usize, peer: MemberId) {
         for is_pass in [false, true, true] {
             let sender = world.regions[at].clone();
@@ -153,7 +158,8 @@ impl Scenario {
             }
             reply = self.perform(world, &mut leader, &call).unwrap_or(Reply::Failed);
             if let (Call::Learn, Reply::Done, Some(peer)) = (call, &reply, leader.peer) {
-                // Only an open invitation need tell states apart.
+                // Remember only the open invitations, so that states which differ only in the
+                // others are merged.
                 let view = &world.regions[at].replication()?.view;
                 let open = contact.heard_of.iter().filter(|it| view.state(**it) == State::Invited);
                 world.peer_knows[at][region_of(peer)] = open.map(|it| 1 << region_of(*it)).sum();
@@ -161,7 +167,7 @@ impl Scenario {
         }
     }
 
-    /// `None` if the call fails.
+    /// Performs a leader's call. Returns `None` if the call fails.
     fn perform(&self, world: &mut World, leader: &mut Leader, call: &Call) -> Option<Reply> {
         let (own, at) = (leader.own, region_of(leader.own));
         let before = world.regions[at].clone();
@@ -175,7 +181,8 @@ impl Scenario {
             Call::Recall(_) => return Some(Reply::Remembered(None)),
             Call::Vouch(_) => return Some(Reply::Unsupported),
             Call::Survey => return Some(Reply::Progress(before.progress.clone())),
-            // A region has one group, and no stamp is deleted.
+            // These calls have nothing to do here, because each region has one group and no stamp
+            // is ever deleted.
             Call::Propagate | Call::CheckRelease(_) | Call::Relay(_) => return Some(Reply::Done),
             Call::Learn => {
                 let other = leader.answer.take()?;
@@ -198,7 +205,8 @@ impl Scenario {
         Some(Reply::Done)
     }
 
-    /// Delivers an exchange, and returns the state with which its receiver answers. `None` if the receiver fails.
+    /// Delivers an exchange, and returns the state with which its receiver answers. Returns `None`
+    /// if the receiver fails.
     #[expect(clippy::option_option, reason = "a failure differs from an answer without a table")]
     fn receive(&self, world: &mut World, sender: &Region, call: &Call) -> Option<Option<Region>> {
         let Call::Exchange { peer, ref view, invites } = *call else { unreachable!("{call:?}") };

@@ -1,4 +1,5 @@
-//! What clients and faults do to the regions, and what the properties remember of that.
+//! The events that clients and faults cause in the regions, and the history of those events that
+//! the properties need.
 
 use crate::region::{Order, Value, region_of};
 use crate::{REGIONS, Scenario, World};
@@ -6,47 +7,52 @@ use ringleader_core::global::{MemberId, Removal};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
-/// The first number is the region. A script waits until its next event is accepted.
+/// An event of a script. The first field is always the region. A script waits until its next event
+/// is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Event {
     /// Creates an ordinary table with the name of the global one.
     Create(usize),
     /// Writes a new item.
     Put(usize),
-    /// Changes a shared setting, with the region's clock.
+    /// Changes a shared setting, at this time on the region's clock.
     Set(usize, Value, u64),
     Protect(usize),
     /// Gives the table a resource policy.
     PutPolicy(usize),
-    /// A client provisions so many read units.
+    /// A client provisions this number of read units.
     Provision(usize, u64),
-    /// Auto scaling does that.
+    /// Auto scaling provisions this number of read units.
     Scale(usize, u64),
-    /// The region authorizes the removal of its replica, which a client has asked for in another.
+    /// The region authorizes the removal of its replica, which a client has requested in another
+    /// region.
     Consent(usize),
     DeleteTable(usize),
-    /// Adds a replica in the second region.
+    /// The first region invites a new replica in the second region.
     Invite(usize, usize),
-    /// Asks the replica in the second region to leave. The questions about its protection and its policy time out.
+    /// The first region asks the replica in the second region to leave. Its queries about that
+    /// replica's deletion protection and resource policy time out.
     Remove(usize, usize),
-    /// The region reaches no other.
+    /// The region is cut off from all others.
     Cut(usize),
     Restore(usize),
-    /// For a scenario's beginning: the servers finish their work.
+    /// The servers finish all their pending work. Used only in a scenario's `beginning`.
     Settle,
 }
 
-/// What has happened, apart from the state of the servers.
+/// The history that the properties need in addition to the state of the servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(clippy::struct_excessive_bools, reason = "each records an independent event")]
 pub(crate) struct History {
     writes: u8,
     invitations: u8,
-    /// The values that clients have set, unless a client has replaced them knowingly.
+    /// The values that clients have set, except those that a client has seen and then replaced.
     pub(crate) latest: BTreeSet<Value>,
-    /// For each region, whether a client has asked for its table to go, here or in another region.
+    /// For each region, whether a client in any region has asked for that region's table to be
+    /// removed.
     pub(crate) is_unwanted: [bool; REGIONS],
-    /// For each region, whether a client has asked that very region to delete its table.
+    /// For each region, whether a client has sent a request to delete the table to that region
+    /// itself.
     pub(crate) is_deleted_here: [bool; REGIONS],
     /// Whether a client has asked an incomplete replica to remove another.
     pub(crate) has_abandoned_copy: bool,
@@ -59,7 +65,7 @@ pub(crate) struct History {
 }
 
 impl Scenario {
-    /// `None` if the event is not possible now.
+    /// Applies an event. Returns `None` if the event is not possible in this state.
     pub(crate) fn undergo(&self, world: &mut World, event: Event) -> Option<()> {
         let history = &mut world.history;
         let (at, order) = match event {
@@ -93,7 +99,8 @@ impl Scenario {
                 // The server first asks the other region whether the name is free.
                 world.regions[other].table.is_none().then_some(())?;
                 history.invitations += 1;
-                // A table that was kept is wanted again.
+                // A table that was kept after its removal becomes wanted again when it invites a
+                // replica.
                 history.is_unwanted[at] &= world.regions[at].own().is_some();
                 (history.is_unwanted[other], history.is_deleted_here[other]) = (false, false);
                 let fresh = |region| MemberId(10 * u64::from(history.invitations) + region as u64);

@@ -3,12 +3,12 @@
 //! Each region is one home group, whose state is the server's own [`Tables`](ringleader_table::Tables). Its leader
 //! runs the server's own [`coordinator`](ringleader_core::global::coordinator).
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | `region` | the states of a home group, and what each command does to them |
-//! | `coordinator` | the calls of the home groups' leaders, and the message that is late |
-//! | `events` | what clients and faults do |
-//! | `properties` | what must hold |
+//! | `region` | the states of a home group, and the effect of each command on them |
+//! | `coordinator` | the calls that the home groups' leaders make, and the delayed message |
+//! | `events` | the actions of clients, and faults |
+//! | `properties` | the properties that must hold |
 //! | `scenarios` | the models, with their numbers of states |
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
@@ -25,20 +25,21 @@ use region::{Region, Regions};
 use stateright::{Model, Property};
 use std::sync::Arc;
 
-/// The most regions in a scenario.
+/// The maximum number of regions in a scenario.
 const REGIONS: usize = 3;
 
 /// A few scripts of events, which interleave in every way with each other and with the servers' steps.
 #[derive(Clone, Default)]
 struct Scenario {
-    /// So many regions have replicas before anything else happens. The table has one item.
+    /// The number of regions that have replicas before any other event. The table starts with one
+    /// item.
     replicas: usize,
-    /// These events lead to the initial state.
+    /// The events that are played to build the initial state.
     beginning: &'static [Event],
     scripts: &'static [&'static [Event]],
-    /// How many messages or commands may be [late](Late).
+    /// The maximum number of messages or commands that may be [late](Late).
     delays: u8,
-    /// A rule that the coordinator does without, to show why it has the rule.
+    /// A rule that the coordinator omits in this scenario, to show why the rule is needed.
     lacks: Option<Rule>,
     regions: Arc<Regions>,
 }
@@ -47,11 +48,12 @@ struct Scenario {
 struct World {
     regions: [Region; REGIONS],
     is_cut: [bool; REGIONS],
-    /// For each region and each other one: the regions whose invitations the other's last answer has shown, as a mask.
+    /// `peer_knows[a][b]` is the bit mask of the regions whose invitations appeared in the last
+    /// answer of region `b` to region `a`.
     peer_knows: [[u8; REGIONS]; REGIONS],
     late: Option<Late>,
     delays: u8,
-    /// How many events of each script have happened.
+    /// The number of events of each script that have happened.
     done: [u8; 3],
     history: History,
 }
@@ -60,14 +62,14 @@ struct World {
 enum Action {
     Script(usize, Event),
     Server(Job),
-    /// A job decides on its request or its command, which then stays on its way.
+    /// A job runs until it sends a request or a command, which then stays in flight.
     Delay(Job),
     Arrive,
     Lose,
 }
 
 impl Scenario {
-    /// Lets the servers finish their work, if they do within a few turns.
+    /// Lets the servers finish their work, giving them a limited number of turns.
     fn settle(&self, world: &mut World) {
         for _ in 0..20 {
             for job in world.jobs() {
@@ -78,7 +80,8 @@ impl Scenario {
         }
     }
 
-    /// Whether no region is cut off, no message is on its way, and no server has anything left to do.
+    /// Returns whether no region is cut off, no message is in flight, and no server has any work
+    /// left.
     fn is_at_rest(&self, world: &World) -> bool {
         !world.is_cut.contains(&true) && self.is_idle(world)
     }

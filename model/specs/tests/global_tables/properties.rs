@@ -1,17 +1,22 @@
-//! What must hold.
+//! The properties of these models.
 //!
-//! * `GLOBAL-7` at rest, the replicas of a table have the same settings. Each has a value that a client has set, and
-//!   that no client has replaced since;
-//! * `GLOBAL-8` at rest, every replica is active, all agree on who takes part, and all hold the same items;
-//! * `GLOBAL-9` a replica drops out only if a client has asked for that, or if its region does not have its table;
-//! * `GLOBAL-10` a table is deleted only without deletion protection, and only if a client has asked for that or it is
-//!   an incomplete copy. Its items are then in another region, unless a client has deleted a table in its own region
-//!   and no other one is to stay. A table with a resource policy also needs the consent of its own region;
-//! * `GLOBAL-11` at rest, a table that a client has deleted in its own region is gone, unless it is protected. So is a
-//!   replica that was removed, unless it was silent, no other region stays, or its policy was not asked;
-//! * `GLOBAL-13` an incomplete copy never becomes an ordinary table, unless a client has asked it to remove another;
-//! * `GLOBAL-14` no region lists a replica as active before that replica takes writes;
-//! * `GLOBAL-6` in every weakly fair run the servers' work ends.
+//! * `GLOBAL-7` at rest, the replicas of a table have the same settings. Each setting has a value
+//!   that a client has set and that no client has replaced since.
+//! * `GLOBAL-8` at rest, every replica is active, and all replicas agree on the membership and hold
+//!   the same items.
+//! * `GLOBAL-9` a replica is removed only if a client has asked for that, or if its region does not
+//!   have its table.
+//! * `GLOBAL-10` a table is deleted only if it has no deletion protection, and only if a client has
+//!   asked for that or the table is an incomplete copy. Its items must then exist in another
+//!   region, unless a client has deleted a table in that table's own region and no other region is
+//!   to stay. Deleting a table with a resource policy also needs the consent of its own region.
+//! * `GLOBAL-11` at rest, a table that a client has deleted in its own region is gone, unless it is
+//!   protected. A replica that was removed is gone too, unless it was silent, no other region
+//!   stays, or its resource policy was not consulted.
+//! * `GLOBAL-13` an incomplete copy never becomes an ordinary table, unless a client has asked it
+//!   to remove another replica.
+//! * `GLOBAL-14` no region lists a replica as active before that replica accepts writes.
+//! * `GLOBAL-6` in every weakly fair run, the servers eventually finish their work.
 
 use crate::region::{Region, Value, region_of};
 use crate::{Action, REGIONS, Scenario, World};
@@ -74,7 +79,8 @@ fn unwanted_are_gone(world: &World) -> bool {
             && (history.has_given_up
                 || !has_successor
                 || region.has_policy() && !history.has_consented);
-        // Of two replicas that remove each other, both keep their tables, which may get new replicas.
+        // If two replicas remove each other, both keep their tables, and those tables may later get
+        // new replicas.
         let has_survived = history.has_removed_all && !history.is_deleted_here[at];
         region.table.is_none()
             || has_survived
@@ -82,7 +88,8 @@ fn unwanted_are_gone(world: &World) -> bool {
     })
 }
 
-/// The item 0 is older than all replicas, whose tables have their ids.
+/// Checks `GLOBAL-13`: an ordinary table that was once a replica has item 0, which was written
+/// before any replica existed. Such a table is recognized by its id, which is that of its replica.
 fn ordinary_are_complete(world: &World) -> bool {
     let is_former_replica =
         |it: &&Region| it.own().is_none() && it.id().is_some_and(|id| id.0 >= 10);
@@ -98,7 +105,7 @@ fn active_take_writes(world: &World) -> bool {
     })
 }
 
-/// `GLOBAL-9`.
+/// Checks `GLOBAL-9` on one step.
 pub(crate) fn removes_only_the_unwanted(
     _: &Scenario,
     before: &World,
@@ -109,7 +116,7 @@ pub(crate) fn removes_only_the_unwanted(
         let Some(old) = before.regions[at].replication() else { return true };
         let new = after.regions[at].replication();
         let has_dropped = |id| new.is_none_or(|it| it.view.state(id) == State::Removed);
-        // A region that is asked to go forgets all others.
+        // A region that is itself being removed may forget all other regions.
         let is_excused = |id| {
             let region = region_of(id);
             after.history.is_unwanted[region]
@@ -120,7 +127,7 @@ pub(crate) fn removes_only_the_unwanted(
     })
 }
 
-/// `GLOBAL-10`.
+/// Checks `GLOBAL-10` on one step.
 pub(crate) fn deletes_only_what_may_go(
     _: &Scenario,
     before: &World,

@@ -26,7 +26,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Bound, Deref};
 use std::sync::{Arc, Mutex};
 
-/// The most writes in a scenario. Each has a key of its own.
+/// The maximum number of writes in a scenario. Each write has its own key.
 const KEYS: u8 = 4;
 
 fn name() -> TableName {
@@ -37,7 +37,8 @@ fn key(number: u8) -> Item {
     Item::from([("id", number.to_string().as_str().into())])
 }
 
-/// The region of a replica. The other digits of an id tell the replicas of one region apart.
+/// Returns the region of a replica, which is the last digit of its id. The other digits distinguish
+/// the replicas of one region.
 pub(crate) fn region_of(member: MemberId) -> usize {
     usize::try_from(member.0 % 10).unwrap()
 }
@@ -45,9 +46,9 @@ pub(crate) fn region_of(member: MemberId) -> usize {
 /// A shared setting with its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Value {
-    /// The on-demand maximum of reads, which a region adopts in one step.
+    /// The maximum on-demand read throughput, which a region adopts in one step.
     Limit(i64),
-    /// The attribute of the time to live, which takes two steps to replace.
+    /// The time-to-live attribute, which takes two steps to replace.
     Expiry(char),
 }
 
@@ -56,13 +57,13 @@ pub(crate) enum Value {
 pub(crate) enum Order {
     Create(u8),
     Put(u8),
-    /// With the region's clock.
+    /// Changes a shared setting, at this time on the region's clock.
     Set(Value, u64),
     Protect,
     PutPolicy,
-    /// Provisions so many read units, for a client.
+    /// Provisions this number of read units on behalf of a client.
     Provision(u64),
-    /// The same for auto scaling.
+    /// Provisions this number of read units on behalf of auto scaling.
     Scale(u64),
     DeleteTable,
     Invite {
@@ -72,27 +73,28 @@ pub(crate) enum Order {
     /// Creates the table of this invited replica.
     Accept(Region, Membership),
     Remove(MemberId, Removal),
-    /// Takes in a view, and the settings of its sender.
+    /// Merges a view, and the settings of the region that sent it.
     Merge(MemberId, View, Region),
     Follow(MemberId),
-    /// Uses the command that releases below feature level 7 have for a removal or a merge.
+    /// Runs a removal or a merge with the command that releases below feature level 7 use.
     Earlier(Box<Order>),
-    /// Applies the sender's next batch for this replica, from its passes or else from its log.
+    /// Applies the sender's next batch for this replica. The batch comes from the sender's passes
+    /// if the flag is true, and otherwise from its log.
     Apply(MemberId, Region, bool),
-    /// Notes that this replica has applied that batch.
+    /// Records at the sender that this replica has applied the batch from `Apply`.
     Acknowledge(MemberId, bool),
 }
 
-/// One state of a home group, with what the model reads of it.
+/// One state of a home group, with the derived facts that the model needs.
 pub(crate) struct Contents {
     records: Records,
     hash: u64,
     pub(crate) table: Option<TableDetails>,
-    /// The numbers of its items.
+    /// The numbers of the table's items.
     pub(crate) items: BTreeSet<u8>,
     pub(crate) progress: Progress,
     pub(crate) duties: Vec<Duty>,
-    /// Whether the table has yet to follow the shared settings.
+    /// Whether the table has yet to adopt the shared settings.
     pub(crate) differs: bool,
 }
 
@@ -187,7 +189,8 @@ impl Region {
         Self(Arc::new(Contents { records, hash, table, items, progress, duties, differs }))
     }
 
-    /// Starts a replica from the bytes. Its log index is always the same, so that equal bytes behave alike.
+    /// Opens the tables from the stored bytes. The applied log index is always the same, so that
+    /// equal bytes give equal behavior.
     fn open(&self) -> Tables<MemoryEngine> {
         let puts = self.records.iter().cloned().map(|(key, value)| Change::Put { key, value });
         let mut engine = MemoryEngine::default();
@@ -214,7 +217,8 @@ impl Region {
         self.replication().is_some_and(|it| it.view.state(it.view.own) >= State::Active)
     }
 
-    /// Whether it is a replica that lacks items, and has never taken a write.
+    /// Returns whether the table is a replica that still lacks items and has never accepted a
+    /// write.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.own().is_some() && !self.is_active()
     }
@@ -235,7 +239,8 @@ impl Region {
         self.table.as_ref().map(|it| Schema::new(it.description().clone(), it.options.clone()))
     }
 
-    /// The settings that are in effect, whatever the shared values are.
+    /// Returns the settings that are in effect in this region, which may differ from the shared
+    /// values.
     pub(crate) fn values(&self) -> BTreeSet<Value> {
         let Some(table) = &self.table else { return BTreeSet::new() };
         let expiry = table.description().expiry_attribute.iter().flat_map(|it| it.chars());
@@ -250,7 +255,7 @@ impl Region {
         Some(lookup(&self.open(), read))
     }
 
-    /// The server's command for an order, if there is one.
+    /// Returns the server's command for an order, if there is one.
     fn operation(&self, order: &Order) -> Option<Operation> {
         let step = |own, step| Operation::Global(global::Operation { replica: replica(own), step });
         let mut change = Box::new(TableChange::of(name()));
@@ -348,7 +353,8 @@ impl Region {
         })
     }
 
-    /// Whether the next batch for a peer has no record, in which case the server does not send it.
+    /// Returns whether the next batch for a peer is empty, in which case the server does not send
+    /// it.
     fn has_empty_batch(&self, peer: MemberId, is_pass: bool) -> bool {
         matches!(self.batch(peer, is_pass), Some(global::Found::Records { records, .. }) if records.is_empty())
     }
@@ -371,7 +377,7 @@ impl Region {
     }
 }
 
-/// The effects that are known so far.
+/// A cache of the effects that have been computed so far.
 #[derive(Default)]
 pub(crate) struct Regions {
     effects: Mutex<FxHashMap<(Region, Order), Option<Region>>>,
@@ -380,7 +386,7 @@ pub(crate) struct Regions {
 }
 
 impl Regions {
-    /// The state after an order. `None` if the group refuses the order.
+    /// Returns the state after an order, or `None` if the group refuses the order.
     pub(crate) fn after(&self, region: &Region, order: Order) -> Option<Region> {
         let execute = |(region, order): &(Region, Order)| {
             let next = region.execute(order)?;

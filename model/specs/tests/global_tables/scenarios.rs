@@ -11,7 +11,7 @@ use crate::{Action, Scenario, World};
 use ringleader_specs::Spec;
 use ringleader_specs::spec::{Builder, Fairness};
 
-/// So many replicas, and one late message.
+/// Returns a scenario with this number of replicas, in which one message may be late.
 fn scenario(replicas: usize, scripts: &'static [&'static [Event]]) -> Scenario {
     Scenario { replicas, scripts, delays: 1, ..Scenario::default() }
 }
@@ -27,7 +27,8 @@ fn spec(name: &'static str, question: &'static str, model: Scenario) -> Builder<
         })
 }
 
-/// Demands that some run takes all scripts to their ends, and comes to rest in such a state.
+/// Requires that some run finishes all scripts and comes to rest in a state that satisfies
+/// `is_meant`.
 fn ending(
     builder: Builder<Scenario>,
     name: &'static str,
@@ -41,7 +42,8 @@ fn ending(
     })
 }
 
-/// For each region: `G` for a replica, `o` for an ordinary table, and `-` for none.
+/// Returns one letter for each region: `G` for a replica, `o` for an ordinary table, and `-` for no
+/// table.
 fn tables(world: &World) -> String {
     let sign = |(own, id)| match (own, id) {
         (Some(_), _) => 'G',
@@ -110,7 +112,7 @@ fn two_regions_invite_the_same_one() {
 
 const SPONSOR_LEAVES: &[&[Event]] = &[&[Invite(0, 2), DeleteTable(0)]];
 
-/// The new region and the one that stays never end up with separate tables.
+/// Checks that the new region and the region that stays never end up with separate tables.
 fn stay_together(model: &Scenario, world: &World) -> bool {
     tables(world) != "-oo" || !model.is_at_rest(world)
 }
@@ -145,8 +147,9 @@ fn an_invitation_must_wait_for_the_other_regions() {
         .assert();
 }
 
-/// Region 0 decides on its deletion while no other region stays, so it has delivered nothing. The command then finds a
-/// new replica in the view, and must not take that for a successor.
+/// A scenario in which region 0 decides to delete its table while no other region is staying, so it
+/// has not delivered its writes. When the delayed command arrives, the view has a new replica,
+/// which the command must not mistake for a successor.
 const LATE_DELETION: &[&[Event]] = &[&[Put(0), Remove(0, 1)], &[Remove(1, 0), Invite(1, 2)]];
 
 #[test]

@@ -27,7 +27,7 @@ pub(crate) struct Mutants {
     /// Skip the few mutants that cannot be switched at run time, each of which needs a build of its own.
     #[arg(long)]
     together: bool,
-    /// Also check that no smaller model with the same property kills the mutant.
+    /// Also check that the mutant is not killed by a smaller model with the same property.
     #[arg(long)]
     smallest: bool,
     /// For each mutant, find the first seed of the whole-server simulator that kills it, and record

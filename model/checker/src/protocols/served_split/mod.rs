@@ -22,7 +22,8 @@ use ringleader_engine::Parameters;
 use ringleader_specs::partition::parts::{self, CHILD, Call, Cause, Host, Note, Observer, PARENT};
 use ringleader_specs::partition::{Command, Operation};
 
-/// One client writes an item of the right half, and another reads it. Both know only the parent at first.
+/// The clients' scripts. One client writes an item in the right half of the partition, and another
+/// client reads it. Both initially know only the parent.
 const CLIENTS: &[&[Operation]] = &[&[Operation::Put(20, 1)], &[Operation::Get(20)]];
 /// The initial term of each of [`GROUPS`]. The parent has already had one election.
 const FIRST_TERMS: [u64; 2] = [2, 1];
@@ -30,7 +31,7 @@ const FIRST_TERMS: [u64; 2] = [2, 1];
 /// that index of [`GROUPS`].
 const FLUSH: u8 = 2;
 
-/// One split of a partition on three nodes.
+/// A bounded model of one split of a partition on three nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SplitProtocol {
     /// The maximum number of elections in each of [`GROUPS`]. Initially the parent has a leader and

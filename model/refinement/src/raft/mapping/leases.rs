@@ -1,23 +1,27 @@
 //! The mapping to `leases.proof`.
 //!
-//! | The replica | Abstract actions |
+//! | Step of the replica | Abstract actions |
 //! |---|---|
-//! | Holds a lease after another round | `extend_lease` |
+//! | Holds a lease after a new round | `extend_lease` |
 //! | Loses its lease as its clock advances | `expire` |
-//! | Has a vote become durable | `expire` for each round that it has confirmed, unless a lease still rests on that round |
+//! | Syncs a vote | `expire` for each round that it has confirmed, unless a lease still depends on that round |
 //! | Sends `TakeOver` | `hand_over` |
-//! | Asks for votes in a transfer | `take_over` |
+//! | Requests votes in a transfer | `take_over` |
 //!
-//! After each turn, a replica holds an abstract lease exactly if it would answer a read alone. So a vote that comes too
-//! early breaks the guard `not_bound` at once, even if it elects nobody. A round that has expired for a vote can give
-//! no lease later. That is how the real clocks and waits are held against the protocol, which has neither.
+//! The abstract protocol has no clocks or waits, so the mapping checks the real ones indirectly.
+//! After each turn, a replica holds an abstract lease if and only if it would answer a read
+//! locally. A vote that comes too early then violates the guard `not_bound` at once, even if it
+//! elects no leader. Conversely, a round that has expired because of a vote can never give a lease
+//! later.
 
 use super::Turn;
 use anyhow::{Context, Result, ensure};
 use ringleader_core::ids::Term;
 
 impl Turn<'_> {
-    /// Lets the rounds expire whose promises this replica no longer keeps, because it votes in `term`.
+    /// Expires the earlier rounds that this replica has confirmed, because its vote in `term` shows
+    /// that it no longer keeps those promises. A round on which a lease still depends is not
+    /// expired.
     pub(super) fn outwait_promises(&mut self, term: Term) -> Result<()> {
         if self.run.rounds.is_empty() || self.value("released", &[term.0]) == 1 {
             return Ok(());
@@ -45,7 +49,7 @@ impl Turn<'_> {
         self.step("take_over", &[term.0.saturating_sub(1), term.0])
     }
 
-    /// Has the abstract lease follow the real one.
+    /// Brings the abstract lease in line with the real one.
     pub(super) fn reach_lease(&mut self) -> Result<()> {
         if !self.memory.is_leader {
             return Ok(());

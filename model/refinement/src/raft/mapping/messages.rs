@@ -1,7 +1,9 @@
-//! The messages that leave a replica.
+//! Checks the messages that a replica sends.
 //!
-//! The abstract protocol has no network: an action relies directly on what other replicas have done. So each message
-//! must say only what the abstract state backs. A message may wait for a disk, which is why these checks read history.
+//! The abstract protocol has no network: an action depends directly on what other replicas have
+//! done. Each real message must therefore claim only what the abstract state supports. A message
+//! may be sent late because it waits for the disk, so these checks read the abstract history rather
+//! than the current state.
 
 use super::{Command, Turn};
 use crate::raft::logs::LogId;
@@ -77,7 +79,7 @@ impl Turn<'_> {
                 self.own_tip(term)?;
                 self.step("hand_over", &[term.0])?;
             }
-            // Safety rests on none of these.
+            // Safety does not depend on any of these messages.
             Message::Rejected { .. }
             | Message::RequestPreVote { .. }
             | Message::PreVote { .. }
@@ -93,7 +95,7 @@ impl Turn<'_> {
         self.value("voted", &[self.node, term.0, candidate.0.into()]) == 1
     }
 
-    /// The last log of a term's leader, which must be this replica.
+    /// Returns the latest log of a term's leader. Fails unless this replica was that leader.
     fn own_tip(&self, term: Term) -> Result<LogId> {
         ensure!(
             self.value("led", &[self.node, term.0]) == 1,
@@ -103,7 +105,8 @@ impl Turn<'_> {
         Ok(self.value("tip", &[term.0]))
     }
 
-    /// The prefix of a log that ends at `prev`, followed by these entries, if there is such a prefix.
+    /// Returns the prefix of a log that ends at `prev`, extended by these entries. Returns `None`
+    /// if there is no such prefix.
     fn continued<C: Command>(
         &mut self,
         log: LogId,

@@ -1,24 +1,25 @@
 //! The refinement mapping of Raft: finds the abstract actions that account for what a replica has done.
 //!
-//! | The replica | Abstract actions |
+//! | Step of the replica | Abstract actions |
 //! |---|---|
 //! | Writes a later term | `campaign` if it votes for itself, otherwise `follow` |
 //! | Writes entries as a leader | `append` or `reconfigure` for each, after `lead` if it was a candidate |
 //! | Writes other entries, or the start of a snapshot | `copy` |
-//! | Has a write become durable | `sync_term`, `sync_vote` or `sync_log` |
+//! | Syncs a write | `sync_term`, `sync_vote` or `sync_log` |
 //! | Advances its commit index | `commit` on a leader, otherwise `learn` |
 //! | Restarts | `crash` |
-//! | Applies entries, trims its log, polls or sends a message | None, but the abstract state must allow it |
+//! | Applies entries, trims its log, holds a pre-vote or sends a message | None, but the abstract state must allow it |
 //!
-//! | Module | Follows |
+//! | Module | Covers |
 //! |---|---|
-//! | `storage` | The vote, what is applied and trimmed, and what a restart recovers |
-//! | `messages` | What a replica tells its peers |
+//! | `storage` | The vote, the applied and trimmed entries, and the state that a restart recovers |
+//! | `messages` | The messages that a replica sends to its peers |
 //! | `writes` | The answers to writes |
 //! | `reads`, `leases` | The actions of `reads.proof` and `leases.proof` |
 //!
-//! The mapping only proposes actions. The protocol's guards judge them, and afterwards the abstract state must equal
-//! the replica's. So a mistake in the choice of actions can raise a false alarm, but cannot hide a wrong step.
+//! The mapping only proposes actions. The protocol's guards must accept them, and afterward the
+//! abstract state must equal the replica's state. A mistake in the choice of actions can therefore
+//! raise a false alarm, but cannot hide a wrong step.
 
 mod leases;
 mod messages;
@@ -47,13 +48,15 @@ const PULL: &str = "a log is copied from an earlier leader's";
 const CONFLICT: &str = "conflicting entries are replaced";
 const LOSS: &str = "a crash loses a write";
 
-/// What a thorough check meets, besides every action.
+/// The situations that a check must reach, in addition to taking every action.
 pub(crate) const SITUATIONS: [&str; 4] = [INSTALL, PULL, CONFLICT, LOSS];
 
-/// How many terms are tried as the source of a log, so that a corrupt term does not stall the search.
+/// The maximum number of terms that are tried as the source of a log, so that a corrupt term cannot
+/// stall the search.
 const SOURCES_MAX: usize = 10_000;
 
-/// The commands of a source of steps. Each has a number that stands for it in the abstract logs.
+/// A command type that the mapping can handle. Each command converts to a number, which represents
+/// it in the abstract logs.
 pub(super) trait Command: Copy + Debug + Ord + Hash + TryInto<u32> {
     fn number(self) -> u32 {
         self.try_into().ok().expect("the sources have few commands")
@@ -62,15 +65,15 @@ pub(super) trait Command: Copy + Debug + Ord + Hash + TryInto<u32> {
 
 impl<C: Copy + Debug + Ord + Hash + TryInto<u32>> Command for C {}
 
-/// What happens at a replica's disk.
+/// An event at a replica's disk.
 pub(super) enum Event {
     Wrote(Write<u32>),
-    /// The oldest pending write is durable.
+    /// The oldest pending write has become durable.
     Synced,
     Crashed,
 }
 
-/// A replica's memory after a turn.
+/// A replica's in-memory state after a turn.
 #[derive(Clone, Copy)]
 pub(super) struct Memory {
     pub(super) term: Term,
@@ -78,18 +81,18 @@ pub(super) struct Memory {
     pub(super) voters: ReplicaSet,
     pub(super) end: LogEnd,
     pub(super) commit: LogIndex,
-    /// The last entry that was handed to its state machine.
+    /// The last entry that was handed to the replica's state machine.
     pub(super) applied: LogIndex,
-    /// Whether it has a state machine, which must hold all that the log has trimmed.
+    /// Whether the replica has a state machine, which must then have applied every trimmed entry.
     pub(super) has_state: bool,
-    /// How many rounds it has started as the leader of its term.
+    /// The number of confirmation rounds that the replica has started as the leader of its term.
     pub(super) rounds: u64,
-    /// If it would answer a read alone, the number of its last completed round.
+    /// The number of the replica's last completed round, if it holds a lease.
     pub(super) lease: Option<u64>,
 }
 
 impl Memory {
-    /// The memory of a replica whose clock shows `now`.
+    /// Captures the in-memory state of a replica whose clock shows `now`.
     pub(super) fn of<C: Command>(replica: &Group<C>, now: Tick) -> Self {
         let rounds = replica.rounds();
         Self {
@@ -111,37 +114,40 @@ impl Memory {
 enum Pending {
     Ballot(Term, Option<ReplicaId>),
     Log(LogId),
-    /// The abstract log is never trimmed.
+    /// A trim of the log. It has no abstract effect, because the abstract log is never trimmed.
     Trim,
 }
 
-/// What the mapping remembers of one replica.
+/// The mapping's own state for one replica.
 #[derive(Clone, Default)]
 struct Replica {
     pending: VecDeque<Pending>,
     storage: Storage,
     writes: BTreeMap<RequestId, OpenWrite>,
-    /// The abstract read of each open read.
+    /// The abstract read that corresponds to each pending read request.
     reads: BTreeMap<RequestId, u64>,
 }
 
-/// The abstract state of one run, with what the mapping remembers to choose actions.
+/// The abstract state of one run, with the additional state that the mapping needs to choose
+/// actions.
 #[derive(Clone)]
 pub(super) struct Run {
     state: State,
     replicas: Vec<Rc<Replica>>,
     /// The longest log that a leader has committed.
     committed: LogId,
-    /// How many reads have arrived at leaders.
+    /// The number of reads that have arrived at leaders.
     reads: u64,
-    /// The abstract round for each term and each number within that term.
+    /// The abstract round for each real round, which is identified by its term and its number
+    /// within that term.
     rounds: Rc<BTreeMap<(Term, u64), u64>>,
 }
 
-/// What all runs of one group share.
+/// The part of the mapping that all runs of one group share.
 pub(super) struct Mapping {
     logs: Logs,
-    /// The entry that the abstract empty log stands for. The child of a split begins after one.
+    /// The entry that the abstract empty log stands for. It is not zero in the child of a split,
+    /// whose log starts after an initial entry.
     origin: LogEnd,
     coverage: FxHashSet<&'static str>,
 }
@@ -162,12 +168,13 @@ impl Mapping {
         }
     }
 
-    /// The abstract actions and the situations that the turns so far have led to.
+    /// Returns the abstract actions taken and the situations reached in the turns so far.
     pub(super) fn coverage(&self) -> BTreeSet<&'static str> {
         self.coverage.iter().copied().collect()
     }
 
-    /// Begins to follow a turn of a replica, which ends with this memory.
+    /// Starts to follow a turn of a replica. `memory` is the replica's state at the end of that
+    /// turn.
     pub(super) fn turn<'a>(
         &'a mut self,
         run: &'a mut Run,
@@ -186,19 +193,19 @@ impl Mapping {
         log.length == self.length(end.index) && (log.length == 0 || log.last_term == end.term.0)
     }
 
-    /// The first axiom, invariant or theorem that is false in a run.
+    /// Returns the first axiom, invariant or theorem that is false in a run.
     #[cfg(test)]
     pub(super) fn violated(&self, run: &Run) -> Option<&'static str> {
         PROTOCOL.violated(&run.state, &self.logs)
     }
 }
 
-/// One or more inputs of one replica.
+/// A turn in progress: one replica's handling of one or more inputs.
 pub(super) struct Turn<'a> {
     mapping: &'a mut Mapping,
     run: &'a mut Run,
     id: ReplicaId,
-    /// The id as an abstract value.
+    /// The replica's id as an abstract value.
     node: u64,
     memory: Memory,
 }
@@ -208,7 +215,7 @@ impl Turn<'_> {
         PROTOCOL.value(&self.run.state, &self.mapping.logs, name, arguments)
     }
 
-    /// The value of a state of this replica.
+    /// Returns the value of a state symbol for this replica.
     fn own(&self, name: &str) -> u64 {
         self.value(name, &[self.node])
     }
@@ -226,18 +233,19 @@ impl Turn<'_> {
         Rc::make_mut(&mut self.run.replicas[usize::from(self.id.0)])
     }
 
-    /// The prefix of a log that ends at an index, if the log is that long.
+    /// Returns the prefix of a log that ends at an index, or `None` if the log is shorter.
     fn prefix_at(&self, log: LogId, index: LogIndex) -> Option<LogId> {
         let (logs, length) = (&self.mapping.logs, self.mapping.length(index));
         (logs.get(log).length >= length).then(|| logs.truncated(log, length))
     }
 
-    /// The replicas that satisfy a condition.
+    /// Returns the replicas that satisfy a condition, as a bit mask.
     fn those(&self, is_meant: impl Fn(u64) -> bool) -> u64 {
         (0..u64::from(self.mapping.logs.nodes)).filter(|it| is_meant(*it)).map(|it| 1 << it).sum()
     }
 
-    /// Follows an input. Only a client's request means anything here, because the effects show the rest.
+    /// Follows an input. Only client requests matter here, because all other inputs show up through
+    /// their effects.
     pub(super) fn input<C: Command>(&mut self, input: &Input<Group<C>>) -> Result<()> {
         let Input::Request { id, request } = input else { return Ok(()) };
         match request {
@@ -251,7 +259,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Follows an effect. A message counts when it leaves, which [`Turn::finish`] is told.
+    /// Follows an effect. Sends are ignored here, because a message counts only when it actually
+    /// leaves the replica, and is then passed to [`Turn::finish`].
     pub(super) fn effect<C: Command>(&mut self, effect: Effect<Group<C>>) -> Result<()> {
         match effect {
             Effect::Write { write, .. } => self.event(Event::Wrote(write.map(&mut C::number))),
@@ -261,7 +270,8 @@ impl Turn<'_> {
                 self.replica_mut().reads.remove(&id);
                 self.end_write(id, answer)
             }
-            // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take.
+            // Treat a halt as a failure. It changes no abstract state, so it would otherwise hide
+            // the wrong step that the replica refused to take.
             Effect::Halt { invariant } => bail!("it halts on {invariant}"),
             Effect::Send { .. } | Effect::Arm { .. } | Effect::Disarm { .. } | Effect::Ask(_) => {
                 Ok(())
@@ -327,7 +337,8 @@ impl Turn<'_> {
             log = self.mapping.logs.extended(log, entry)?;
             prefixes.push(log);
         }
-        // A candidate that writes an entry which no leader has had must have become the leader within this turn.
+        // If a candidate writes an entry that no leader has created, it must have become the leader
+        // during this turn.
         if self.own("is_candidate") == 1 && self.value("created", &[log]) == 0 {
             self.lead()?;
         }
@@ -346,7 +357,9 @@ impl Turn<'_> {
         Ok(log)
     }
 
-    /// Takes `copy` or `sync_log`, whose log and term have these names. The source is the latest term that fits.
+    /// Takes the action `copy` or `sync_log`, which replaces a log with `new`. `log` and `term`
+    /// name the state symbols that the action concerns. As the source, it chooses the latest term
+    /// whose leader's log has `new` as a prefix.
     fn replace_log(
         &mut self,
         action: &'static str,
@@ -388,7 +401,8 @@ impl Turn<'_> {
         self.step("lead", &[self.node, voters])
     }
 
-    /// Has a leader commit its log up to this length, by counting every replica that has held those entries.
+    /// Makes the abstract leader commit its log up to this length. The quorum is every replica that
+    /// has held those entries.
     fn commit(&mut self, length: u64) -> Result<()> {
         let (logs, term) = (&self.mapping.logs, self.own("term_of"));
         let entry = logs.truncated(self.own("log_of"), length);
@@ -400,8 +414,9 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Has a leader commit as much of the turn's final commit index as its present configuration allows. A turn does
-    /// not show when the index moved, so this comes before each action that ends the configuration or the leadership.
+    /// Makes the abstract leader commit as far toward the turn's final commit index as its current
+    /// configuration allows. A turn does not show at which point the commit index advanced, so this
+    /// is called before every action that ends the configuration or the leadership.
     fn commit_what_is_held(&mut self) -> Result<()> {
         if self.own("is_leader") == 0 {
             return Ok(());
@@ -426,7 +441,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the turn, in which these messages have left the replica.
+    /// Ends the turn. `sent` has the messages that left the replica during the turn.
     pub(super) fn finish<C: Command>(&mut self, sent: &[(ReplicaId, Message<C>)]) -> Result<()> {
         self.reach_memory()?;
         self.check_state_machine()?;
@@ -435,7 +450,8 @@ impl Turn<'_> {
         self.reach_lease()
     }
 
-    /// Takes the actions of Raft that write nothing, and compares the abstract state with the replica's memory.
+    /// Takes the abstract actions that involve no disk write, and compares the abstract state with
+    /// the replica's in-memory state.
     fn reach_memory(&mut self) -> Result<()> {
         let Memory { term, is_leader, voters, end, commit, .. } = self.memory;
         let (log, abstract_term) = (self.own("log_of"), self.own("term_of"));
@@ -471,7 +487,7 @@ impl Turn<'_> {
                 self.step("learn", &[self.node, committed, self.run.committed])?;
             }
         }
-        // A replica that joins need not know the first voters.
+        // A replica that is joining need not know the initial voters.
         let logs = &self.mapping.logs;
         ensure!(
             mask(voters) == logs.get(log).voters || !is_leader && logs.members(log).is_none(),

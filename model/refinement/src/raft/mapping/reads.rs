@@ -1,18 +1,19 @@
 //! The mapping to `reads.proof`.
 //!
-//! | The replica | Abstract actions |
+//! | Step of the replica | Abstract actions |
 //! |---|---|
-//! | Gets a strong read as a leader | `ask`, with the last entry that any leader has committed |
+//! | Receives a strong read as a leader | `ask`, with the last entry that any leader has committed |
 //! | Starts a round | `open_round` |
 //! | Sends `Confirmed` | `confirm` |
-//! | Lets its host answer a strong read | `clear_by_round` if it has started a round since, otherwise `clear_by_lease`. Then `answer` |
+//! | Lets its host answer a strong read | `clear_by_round` if it has started a round since the read arrived, otherwise `clear_by_lease`. Then `answer` |
 
 use super::Turn;
 use anyhow::{Context, Result};
 use ringleader_core::ids::{LogIndex, RequestId, Term};
 use std::rc::Rc;
 
-/// Stands for a read that promises nothing about time. The abstract reads are numbered from 1.
+/// The placeholder for an eventual read, which has no abstract counterpart. The abstract reads are
+/// numbered from 1.
 const EVENTUAL: u64 = 0;
 
 impl Turn<'_> {
@@ -31,7 +32,7 @@ impl Turn<'_> {
         self.replica_mut().reads.insert(id, EVENTUAL);
     }
 
-    /// The abstract round that a leader calls by this number.
+    /// Returns the abstract round for the round with this number in this term.
     pub(super) fn round(&self, term: Term, number: u64) -> Option<u64> {
         self.run.rounds.get(&(term, number)).copied()
     }
@@ -47,7 +48,8 @@ impl Turn<'_> {
         self.step("open_round", &[round, term.0])
     }
 
-    /// Opens the rounds that the leader has started in this turn. A leader without peers sends no message for them.
+    /// Opens the rounds that the leader has started in this turn. Messages alone would not reveal
+    /// them, because a leader without peers sends none.
     pub(super) fn open_own_rounds(&mut self) -> Result<()> {
         let term = self.memory.term;
         let known = (1..=self.memory.rounds).rev().find(|it| self.round(term, *it).is_some());
@@ -61,12 +63,13 @@ impl Turn<'_> {
         self.step("confirm", &[self.node, round])
     }
 
-    /// This replica, and those that have confirmed a round.
+    /// Returns this replica and the replicas that have confirmed a round, as a bit mask.
     pub(super) fn confirmers(&self, round: u64) -> u64 {
         self.those(|node| node == self.node || self.value("confirmed", &[round, node]) == 1)
     }
 
-    /// Follows the order to answer a read once the entry at `index` is applied.
+    /// Follows the replica's request that its host answer a read once the entry at `index` is
+    /// applied.
     pub(super) fn answer_read(&mut self, id: RequestId, index: LogIndex) -> Result<()> {
         let read = self.replica_mut().reads.remove(&id);
         let read = read.context("it answers a strong read that it has not received as a leader")?;

@@ -1,7 +1,9 @@
-//! What a replica keeps besides its abstract log: its vote and its state machine.
+//! Checks the state that a replica keeps in addition to its abstract log: its vote and its state
+//! machine.
 //!
-//! The abstract log is never trimmed, and a crash keeps it. That is a fair picture only if the state machine holds
-//! whatever the real log has dropped, and if a restart finds exactly what was durable.
+//! The abstract log is never trimmed, and it survives a crash. That abstraction is faithful only if
+//! the state machine has applied every entry that the real log has dropped, and if a restart
+//! recovers exactly what was durable.
 
 use super::{Event, Run, Turn};
 use crate::raft::logs::LogId;
@@ -13,13 +15,15 @@ use std::rc::Rc;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Storage {
-    /// The vote in the last hard state that was written, and in the last that is durable.
+    /// The vote in the last hard state that was written. `disk_vote` is the vote in the last hard
+    /// state that is durable.
     vote: Option<ReplicaId>,
     pub(super) disk_vote: Option<ReplicaId>,
     /// The last entry that this process has applied.
     applied: LogIndex,
-    /// The last entry that any process has applied or received in a snapshot, or has known to be committed as a log
-    /// replica. A restart may leave the entries up to here on the disk.
+    /// The last entry that any run of the replica has applied, has received in a snapshot or, as a
+    /// log replica, has known to be committed. After a restart, the entries up to here may stay on
+    /// disk without being loaded.
     reached: LogIndex,
     trimmed: LogIndex,
 }
@@ -47,7 +51,8 @@ impl Run {
         Ok(())
     }
 
-    /// Has a replica's disk hold no vote, although the abstract state remembers one. A story may begin like that.
+    /// Clears the vote on a replica's disk, although the abstract state still records it. A story
+    /// may start from such a disk.
     pub(in crate::raft) fn overlook_vote(&mut self, id: ReplicaId) {
         let storage = &mut Rc::make_mut(&mut self.replicas[usize::from(id.0)]).storage;
         (storage.vote, storage.disk_vote) = (None, None);
@@ -55,7 +60,8 @@ impl Run {
 }
 
 impl Turn<'_> {
-    /// The abstract `voted` never becomes false, so a vote lasts as long as its term.
+    /// Records a written vote, and checks that it does not change an earlier vote in the same term.
+    /// The abstract `voted` never becomes false, so a vote must last for its whole term.
     pub(super) fn write_vote(&mut self, term: Term, vote: Option<ReplicaId>) -> Result<()> {
         let before = std::mem::replace(&mut self.replica_mut().storage.vote, vote);
         ensure!(
@@ -92,13 +98,15 @@ impl Turn<'_> {
         storage.reached = storage.reached.max(end);
     }
 
-    /// Whether this is the last configuration entry of a log. A real log may also spell out the first configuration.
+    /// Returns whether `members` is the last configuration entry of a log. A real log may also
+    /// state its initial configuration explicitly, which counts as having no such entry.
     fn has_members(&self, log: LogId, members: Option<(LogIndex, Membership)>) -> bool {
         let members = members.map(|(index, it)| (self.mapping.length(index), it));
         members.filter(|it| it.0 > 0) == self.mapping.logs.members(log)
     }
 
-    /// Checks that the state machine has only entries that are committed and durable, and all that are trimmed.
+    /// Checks that the state machine has applied only entries that are committed and durable, and
+    /// has applied every entry that is trimmed.
     pub(super) fn check_state_machine(&mut self) -> Result<()> {
         let (applied, before) = (self.memory.applied, self.replica().storage);
         ensure!(
@@ -127,8 +135,9 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Follows a restart from this disk, which is a `crash` after the pending writes that the disk has kept. A process
-    /// may be killed between a sync and the report of that sync.
+    /// Follows a restart from this disk. The abstract actions are a sync of each pending write that
+    /// the disk has kept, and then `crash`. A write can be on disk while still pending, because a
+    /// process may be killed between a sync and the report of that sync.
     pub(in crate::raft) fn restart(&mut self, disk: &Durable<u32>) -> Result<()> {
         let first = self.compare(disk);
         if first.is_err() {
@@ -178,8 +187,9 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// The last index at which a real log differs from an abstract one of the same length. The real log lacks the
-    /// entries before its start, and the payloads of those that it has released.
+    /// Returns the last index at which a real log differs from an abstract log of the same length.
+    /// Entries before the start of the real log are not compared, and neither are the payloads that
+    /// it has released.
     fn last_difference(&self, expected: LogId, found: &Log<u32>) -> Option<LogIndex> {
         let logs = &self.mapping.logs;
         let indexes = (found.start().index.0..=found.last().0).rev().map(LogIndex);

@@ -1,5 +1,6 @@
-//! The answers to writes and to membership changes. None is an abstract action, but each must fit the abstract log: a
-//! request succeeds from its own committed entry, and a refused write has no entry.
+//! Checks the answers to writes and to membership changes. An answer is not an abstract action, but
+//! it must be consistent with the abstract log: a request succeeds only with the result of its own
+//! committed entry, and a refused write has no entry.
 
 use super::{Command, Turn};
 use crate::raft::logs::LogId;
@@ -10,16 +11,16 @@ use ringleader_core::ids::{LogIndex, RequestId};
 /// A request that has no answer yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OpenWrite {
-    /// A write of this command, which is in no log.
+    /// A write of this command, which has not been appended to a log yet.
     Arrived(u32),
-    /// A write whose entry is the last of this log.
+    /// A write whose entry is the last entry of this log.
     Appended(LogId),
     /// A membership change.
     Change,
 }
 
 impl Turn<'_> {
-    /// Notes writes that arrive together, and so have consecutive ids.
+    /// Records writes that arrive together, and therefore have consecutive ids.
     pub(super) fn begin_writes<C: Command>(&mut self, first: RequestId, commands: &[C]) {
         let writes = commands.iter().map(|it| OpenWrite::Arrived(it.number()));
         self.replica_mut().writes.extend((first.0..).map(RequestId).zip(writes));
@@ -29,7 +30,7 @@ impl Turn<'_> {
         self.replica_mut().writes.insert(id, OpenWrite::Change);
     }
 
-    /// Assigns a leader's new entry to the write that has brought its command.
+    /// Associates a leader's new entry with the write that submitted its command.
     pub(super) fn note_appended(&mut self, log: LogId) {
         let Payload::Command(command) = *self.mapping.logs.payload(log) else { return };
         let mut writes = self.replica_mut().writes.values_mut();

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// Where a turn is in the recordings.
+/// The position of a turn in the recordings.
 #[derive(Clone, Copy)]
 pub(super) struct Place {
     header: Header,
@@ -28,7 +28,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// The events of one replica in one turn. A start is the first event of its batch.
+/// The events of one replica in one turn. A start is always the first event of its batch.
 pub(super) struct Batch {
     pub(super) place: Place,
     pub(super) events: Vec<Event>,
@@ -36,7 +36,7 @@ pub(super) struct Batch {
     pub(super) reached: Option<State>,
 }
 
-/// The life of one replica on one store, through all its restarts.
+/// The history of one replica on one store, across all its restarts.
 pub(super) struct History {
     pub(super) seat: PeerId,
     store: (NodeId, Option<u64>),
@@ -47,7 +47,7 @@ pub(super) struct History {
 pub(super) struct Cluster {
     pub(super) nodes: usize,
     pub(super) groups: BTreeMap<GroupId, Vec<History>>,
-    /// A recording that is missing.
+    /// A description of a missing recording, if there is one.
     pub(super) gap: Option<String>,
 }
 
@@ -94,7 +94,8 @@ fn open(file: &Path) -> Result<(Header, Reader<BufReader<File>>)> {
     Ok(Reader::open(BufReader::new(File::open(file)?))?)
 }
 
-/// Whether a recorder could have written an event. The replay indexes by the ids in these two.
+/// Returns whether a recorder could have written an event. Only two kinds of event are validated,
+/// because the replay uses their replica ids as indexes.
 fn is_possible(event: &Event) -> bool {
     if let Event::Started(seat, disk) = event {
         return seat.slot.0 < ReplicaSet::IDS && disk.log.is_sound();

@@ -1,7 +1,8 @@
-//! The full flight recordings of a real cluster.
+//! Checks the refinement on the full flight recordings of a real cluster.
 //!
-//! No clock orders the turns of different nodes. A turn is replayed once every message that it receives has been sent,
-//! so each group's turns are replayed in some order that could have happened.
+//! No common clock orders the turns of different nodes. Instead, a turn is replayed once every
+//! message that it receives has been sent, so each group's turns are replayed in an order that
+//! could have happened.
 
 mod load;
 mod sent;
@@ -29,7 +30,8 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
         finding = Finding::failed(Verdict::Void, format!("{gap}\n"));
     } else {
         for (group, mut histories) in cluster.groups {
-            // The proved protocol has no replica that starts anew under an old id.
+            // Replay only the first replica in each slot. The proved protocol does not cover a
+            // replica that starts afresh under an old id.
             histories.sort_by_key(|it| (it.seat.slot, it.seat.serial));
             let pairs = histories.windows(2).map(|it| (it[0].seat.slot, it[1].seat.slot));
             let reused: Vec<ReplicaId> = pairs.filter(|it| it.0 == it.1).map(|it| it.0).collect();
@@ -38,8 +40,8 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
             finding.add(&format!("group {}", group.0), replay(histories, &reused));
         }
     }
-    // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take. It also
-    // counts in the turns that cannot be replayed.
+    // Treat a halt as a violation, even in turns that cannot be replayed. It changes no abstract
+    // state, so it would otherwise hide the wrong step that the replica refused to take.
     if let Some((group, text)) = halt {
         finding.add(&format!("group {}", group.0), Finding::failed(Verdict::Violated, text));
     }
@@ -59,17 +61,18 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
 /// One replica during the replay.
 struct Replica {
     history: History,
-    /// Its memory and its vote after its last turn.
+    /// The replica's in-memory state after its last turn. `vote` is its vote at that point.
     memory: Option<Memory>,
     vote: Option<ReplicaId>,
-    /// Whether `memory` says how much it has applied.
+    /// Whether `memory` has the replica's real applied index, which is unknown just after a start.
     knows_applied: bool,
-    /// The numbers of its pending writes.
+    /// The numbers of the replica's pending writes.
     pending: VecDeque<IoNumber>,
-    /// How far a leader has allowed it to trim its log.
+    /// The index up to which a leader has allowed the replica to trim its log.
     may_trim: LogIndex,
-    /// Whether it has shown that it is no log replica, which a recording does not say. A log replica never campaigns,
-    /// applies nothing, and trims only what a leader has allowed.
+    /// Whether the replica's behavior has shown that it is a storage replica. A recording does not
+    /// state the kind of a replica, but a log replica never campaigns, applies nothing, and trims
+    /// only what a leader has allowed.
     has_state: bool,
 }
 
@@ -80,7 +83,7 @@ struct Group {
     sent: Sent,
 }
 
-/// Returns the entry after which a group's log begins, and its first voters.
+/// Returns the entry after which a group's log begins, and the group's initial voters.
 fn beginning(histories: &[History]) -> Result<(LogEnd, ReplicaSet)> {
     let mut origin = LogEnd::default();
     for history in histories {
@@ -154,8 +157,10 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
     }
 }
 
-/// Takes each replica that cannot go on, with the sender that it waits for and its place. Returns the place of one whose
-/// wait does not lead back to a reused slot, whose later replicas are not replayed.
+/// Finds a stuck replica whose wait is not explained by a reused slot, and returns its place in the
+/// recordings. Each element of `waits` is a stuck replica, the sender that it waits for, and its
+/// place. A chain of waits that ends at a reused slot is expected, because the later replicas in
+/// such a slot are not replayed.
 fn unexplained<P: Copy>(waits: &[(ReplicaId, ReplicaId, P)], reused: &[ReplicaId]) -> Option<P> {
     let next = |id: &ReplicaId| waits.iter().find(|it| it.0 == *id).map(|it| it.1);
     let is_explained = |sender| {
@@ -165,7 +170,8 @@ fn unexplained<P: Copy>(waits: &[(ReplicaId, ReplicaId, P)], reused: &[ReplicaId
 }
 
 impl Group {
-    /// The sender of a message that a turn receives, and that has not been sent yet.
+    /// Returns the sender of a message that this turn receives but that has not been sent yet, if
+    /// there is one.
     fn awaited(&self, to: ReplicaId, batch: &Batch) -> Option<ReplicaId> {
         batch.events.iter().find_map(|event| {
             let Recorded::Received(from, message) = event else { return None };
@@ -180,7 +186,8 @@ impl Group {
             self.start(replica, disk)?;
         }
         replica.note_kind(&events, batch.reached, self.origin);
-        // A turn that changes nothing in memory records no state. A recording has neither reads nor leases.
+        // A turn that changes nothing in memory records no state, so keep the previous state then.
+        // Recordings contain no reads or leases.
         let Some(before) = replica.memory else { bail!("the replica has not started") };
         let memory = batch.reached.map_or(before, |it| Memory {
             term: it.term,
@@ -192,11 +199,13 @@ impl Group {
             ..before
         });
         replica.memory = Some(memory);
-        // How much a replica has applied is unknown until its first state after a start.
+        // After a start, the applied index is unknown until the replica first records its state.
         replica.knows_applied |= batch.reached.is_some();
         let has_state = replica.has_state && replica.knows_applied;
         let mut turn = self.mapping.turn(&mut self.run, id, Memory { has_state, ..memory });
-        // A turn does not show whether a confirmation came before or after a later term, so it gets the benefit of the doubt.
+        // A recording does not show whether a confirmation was sent before or after the replica
+        // moved to a later term in the same turn. Assume that it came first, which is the legal
+        // order.
         let is_confirmation =
             |it: &mut Recorded| matches!(it, Recorded::Sent(_, Message::Confirmed { .. }));
         for event in events.extract_if(.., is_confirmation).collect::<Vec<_>>() {
@@ -252,7 +261,7 @@ impl Group {
 }
 
 impl Replica {
-    /// Notes what a turn shows about whether this is a log replica.
+    /// Updates `has_state` from whatever a turn reveals about the kind of this replica.
     fn note_kind(&mut self, events: &[Recorded], reached: Option<State>, origin: LogEnd) {
         let id = self.history.seat.slot;
         for event in events {

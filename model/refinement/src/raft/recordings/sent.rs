@@ -4,14 +4,14 @@ use ringleader_core::group::{Entry, Message};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use rustc_hash::FxHashMap;
 
-/// The entries of a message, and its commit index.
+/// The *load* of a message: its entries and its commit index.
 type Load = (Vec<Entry<u32>>, LogIndex);
 
-/// The loads that were sent, by their sender, their receiver and the rest of their message.
+/// The loads that have been sent, keyed by sender, receiver and the rest of the message.
 #[derive(Default)]
 pub(super) struct Sent(FxHashMap<(ReplicaId, ReplicaId, Message<u32>), Vec<Load>>);
 
-/// Takes the load out of a message.
+/// Removes the load from a message, and returns it.
 fn unload(message: &mut Message<u32>) -> Load {
     if let Message::Append { entries, commit, .. } | Message::Pulled { entries, commit, .. } =
         message
@@ -31,8 +31,9 @@ impl Sent {
         }
     }
 
-    /// Whether this message was sent, or one that says more. A node cuts off the entries that do not fit into a record
-    /// of its log, and the simulator withholds commit indexes.
+    /// Returns whether this message was sent, or a version of it with more entries or a higher
+    /// commit index. A received message may be shorter because a node cuts off the entries that do
+    /// not fit in a record of its log, and because the simulator withholds commit indexes.
     pub(super) fn covers(&self, from: ReplicaId, to: ReplicaId, mut message: Message<u32>) -> bool {
         let (entries, commit) = unload(&mut message);
         let loads = self.0.get(&(from, to, message)).map_or(&[][..], Vec::as_slice);
