@@ -1,7 +1,8 @@
 //! Removes the parts of a failing plan that the failure does not need.
 
-/// Delta debugging (Zeller and Hildebrandt 2002): takes runs of things out of a plan, half of them first.
-/// `still_fails` returns `None` to end the search.
+/// Shrinks a plan by delta debugging (Zeller and Hildebrandt 2002). Tries to remove consecutive
+/// chunks of the list that `parts` selects, starting with half of the list and then halving the
+/// chunk size. `still_fails` returns `None` to end the search.
 pub(crate) fn drop_parts<P: Clone, T>(
     best: &mut P,
     parts: impl Fn(&mut P) -> &mut Vec<T>,

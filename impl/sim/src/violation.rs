@@ -1,14 +1,14 @@
 //! The outcome of a check that has failed.
 
-/// The name under which a run fails if the checker of its history has given up.
+/// The name of the check that a run fails if the history checker gives up.
 pub(crate) const UNDECIDED: &str = "UNDECIDED";
 
 /// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Its name.
+    /// The name of the property.
     pub check: String,
-    /// What was seen, in a sentence.
+    /// A sentence that describes what went wrong.
     pub detail: String,
 }
 

@@ -20,7 +20,7 @@ const ELECTION_TIMEOUT_MS: u64 = 3_000;
 
 const TABLE: &str = "extreme";
 
-/// The same request, on many connections at once.
+/// A request that is sent on many connections at once.
 struct Batch {
     name: &'static str,
     connections: usize,

@@ -15,7 +15,7 @@ const NODES: usize = 6;
 const CLIENTS: usize = 14;
 const FAULTS_END: u64 = 25 * SECOND;
 
-/// What happened in a run that passed.
+/// The statistics of a run that passed.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Summary {

@@ -98,7 +98,7 @@ pub(crate) struct History {
     moments: Moments,
 }
 
-/// What a client does next.
+/// A client's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// The client sends a new request or a retry at the given time.

@@ -46,7 +46,7 @@ pub struct Plan {
     pub clients: u8,
     /// The number of distinct items.
     pub keys: u8,
-    /// What the network does to messages.
+    /// The network's delays and fault rates.
     pub network: Network,
     /// The latency of the log's disk.
     pub disk: Latency,

@@ -6,7 +6,7 @@ use crate::violation::Violation;
 /// The counters and the verdict of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Its seed.
+    /// The seed of the run.
     pub seed: u64,
     /// A digest of everything that happened. Identical runs have the same digest.
     pub digest: u64,

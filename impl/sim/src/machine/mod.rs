@@ -77,7 +77,7 @@ pub trait Scenario: Clone {
 pub struct Seen<'a, M> {
     /// The node's id.
     pub id: ReplicaId,
-    /// Its machine.
+    /// The node's state machine.
     pub machine: &'a M,
     /// The time on the node's clock. The clock restarts at 0 whenever the node starts. Its rate is
     /// off by up to 10 %, and changes during the run.
@@ -101,7 +101,7 @@ pub struct Settings {
     pub crashes: u32,
     /// How long a network partition, a pause or a power loss lasts.
     pub outage: Latency,
-    /// What the network does to single messages.
+    /// The network's delays, and its fault rates for single messages.
     pub network: Network,
     /// How long a write of the log takes.
     pub disk: Latency,

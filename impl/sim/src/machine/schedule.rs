@@ -28,7 +28,7 @@ pub(super) enum Act {
     ClockRate(u64),
 }
 
-/// Which links of a node are cut.
+/// The links of a node that a network partition cuts.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cut {
     /// The node and the nodes whose bits are set in `with` can reach only each other.

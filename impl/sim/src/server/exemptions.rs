@@ -1,26 +1,29 @@
-//! The one list of what the checks excuse.
+//! The complete list of exemptions. An exemption is an outcome that looks like a violation, but
+//! that the checks let pass.
 //!
-//! A check may let an outcome pass only if the manual allows it, and only for the keys and the time that a fault has
-//! touched. The simulator must know the cause itself. What a server logs or answers may narrow an exemption further,
-//! but never opens one. Every excuse goes through [`Record::excuses`], which counts it.
+//! A check may let an outcome pass only if the manual allows it, and only for the keys and the time
+//! that a fault has affected. The simulator must have its own evidence of the cause. A server's
+//! logs or responses may narrow an exemption further, but can never justify it alone. Every use of
+//! an exemption goes through [`Record::excuses`], which counts it.
 
 use super::record::Record;
 
-/// What the manual allows, so that a check lets it pass.
+/// An outcome that the manual allows, and that the checks therefore let pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Allowance {
-    /// Its name in [`Report::counts`](super::Report::counts).
+    /// The name of the exemption in [`Report::counts`](super::Report::counts).
     pub event: &'static str,
-    /// The page of the manual, below `docs`.
+    /// The page of the manual, relative to `docs`.
     pub page: &'static str,
-    /// The words of that page which allow it.
+    /// The sentence on that page that allows the outcome.
     pub sentence: &'static str,
 }
 
 macro_rules! exemptions {
     ($($(#[$scope:meta])* $variant:ident $name:literal, $page:literal, $sentence:literal;)*) => {
-        /// The outcomes that a check may excuse. The comment of each says for which keys and times.
+        /// The outcomes that a check may excuse. Each variant's comment gives the keys and times to
+        /// which it applies.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(super) enum Exemption {
             $($(#[$scope])* $variant,)*
@@ -34,16 +37,18 @@ macro_rules! exemptions {
 }
 
 exemptions! {
-    /// Any request may get no answer, 500 or 503. `SERVED-1` and `LIVENESS` bound for how long.
+    /// Any request may get no answer, a 500 or a 503. `SERVED-1` and `LIVENESS` limit how long this
+    /// may go on.
     Unavailable "a request is not served", "reference/consistency.md",
         "HTTP 500 or a broken connection means that its outcome is unknown";
-    /// Any request for items may meet a lock.
+    /// Any request for items may conflict with a transaction's lock.
     Conflict "a request meets a lock", "reference/consistency.md",
         "A transaction whose items lie in several groups [locks them](../internals/transactions.md) for a moment";
-    /// Only with admission control.
+    /// A request may be throttled, but only if admission control is on.
     Throttled "a request is throttled", "operations/admission.md",
         "requests beyond it are throttled as DynamoDB throttles them";
-    /// A request that overlaps a change of its table may meet the table from before or after that change.
+    /// A request that overlaps a change of its table may see the table as it was either before or
+    /// after that change.
     ChangingTable "a request overlaps a change of its table", "reference/consistency.md",
         "Table operations and tags | Linearizable.";
     /// An eventual read may show a table or an index that is gone.
@@ -55,141 +60,170 @@ exemptions! {
     /// A global index may lack any write until the cluster has settled.
     IndexLag "a global index lags", "reference/consistency.md",
         "Each page is a snapshot of the index, which [may lag](api-support.md#global-indexes) behind its table.";
-    /// Between two reads, a fault was in force or a table was changed, and that same process has logged a lapse.
+    /// An eventual read may be older than an earlier read at the same process. This requires that a
+    /// fault was active or a table changed between the two reads, and that the process has logged
+    /// that its read floor lapsed.
     LapsedFloor "an eventual read goes back", "internals/routing.md",
         "Reads may go back after a restart, a recovery or a forgotten map, with replicas of earlier releases, or if no leader answers in time.";
     /// A transaction may take effect twice if one of its attempts runs after the table of its first item was deleted.
     TokenOfDeletedTable "a token goes with its table", "reference/api-support.md",
         "Runs as a new request if that table had partitions, because the token is kept with the first item.";
-    /// A transaction that is repeated across a jump of days may take effect twice.
+    /// A transaction may take effect twice if the clocks jump ahead by days between its attempts.
     ExpiredToken "a token expires", "reference/consistency.md",
         "A request token that repeats within ten minutes has no second effect.";
-    /// For `access_grace` after a grant or a revocation.
+    /// The old rights may still apply for `access_grace` after a grant or a revocation.
     AccessGrace "a right changes late", "operations/access.md",
         "`access_grace` is therefore the longest time for which a revoked right can work.";
-    /// The records and shards from before a jump of days may be gone, or may stay while an index needs them.
+    /// After the clocks jump ahead by days, earlier stream records and shards may be gone. They may
+    /// also remain while an index needs them.
     TrimmedStream "old stream records go", "reference/streams.md",
         "A record is removed about a minute after it is 24 hours old, once its partition can write.";
-    /// Once a disk has been full, the command that trims streams may be dated up to a day ahead. The streams of the tables
-    /// that exist must stay complete.
+    /// Once a disk has been full, the command that trims streams may be dated up to a day ahead, so
+    /// a deleted table's stream may end early. The streams of existing tables must stay complete.
     EarlyTrim "a deleted table's stream ends early", "reference/streams.md",
         "Deleting a table disables its stream, which may end early on [a full disk](../operations/storage.md#a-full-disk).";
 
     /// A write with `w=1` may be lost if a node has lost its data between that write and the read.
     OnlyCopyLost "the only copy of a /kv write is lost", "guide/dynamo-mode.md",
         "Only with the disks of all W nodes that acknowledged it";
-    /// The earlier of two writes may win if they are closer than the clocks, without the steps of those clocks.
+    /// The earlier of two writes may win if the time between them is less than the skew between the
+    /// clocks. Clock steps do not count toward that skew.
     ClockSkew "an earlier /kv write wins", "guide/dynamo-mode.md",
         "Yes: to a concurrent write, or to an earlier one from a node whose clock is ahead";
-    /// A read with the context of a write that is nearly as old as the grace period, or was made under a wrong time.
+    /// A read may ignore the context of a write if that write is nearly as old as the grace period,
+    /// or was made while the time was wrong.
     OldContext "a /kv context is too old", "reference/kv-api.md",
         "A get ignores a context that is older than `kv_tombstone_grace`.";
-    /// The requests for a table of Dynamo mode, once its deletion has begun.
+    /// Requests for a Dynamo mode table are exempt once the table's deletion has begun.
     DeletedKvTable "a /kv table is being deleted", "reference/kv-api.md",
         "Nodes that are cut off during a deletion go on serving the table.";
-    /// Only a key that has had as many writes as it may have siblings.
+    /// A put may be refused because its key is full, but only if the key has had at least as many
+    /// writes as it may have siblings.
     FullKey "a /kv key is full", "reference/kv-api.md",
         "The key is full. A put with the context of a fresh read replaces its siblings.";
 
-    /// A process has started while most clocks were set. Until seven seconds after their correction, a write may get
-    /// any time, and what has such a time may keep it until ten seconds after the last fault.
+    /// Data may get a wrong timestamp if a process started while most clocks were stepped. Until
+    /// seven seconds after the clocks are corrected, a write may get any timestamp. The data may
+    /// keep that timestamp until ten seconds after the last fault.
     WrongTime "data is dated by a wrong time", "operations/clocks.md",
         "They are wrong until the cluster [recovers](#after-a-wrong-time)";
-    /// The writes of a key of `/kv` or of a global table that was written under such a time.
+    /// Conflicts may be resolved in the wrong order for a key of `/kv` or of a global table that
+    /// was written while the time was wrong (see `WrongTime`).
     WrongStamp "a write with a wrong time wins or loses", "operations/clocks.md",
         "Of two concurrent writes, the earlier can win.";
-    /// The history around such a time may have a gap, and its times may stop being restorable.
+    /// A table's archived history may have a gap around a period of wrong time (see `WrongTime`),
+    /// and points in that period may stop being restorable.
     WrongTimeGap "a wrong time leaves a gap", "operations/clocks.md",
         "The history has a gap from the last correctly archived time on, and begins again with a new copy.";
-    /// An iterator that was in use under such a time.
+    /// A stream iterator may expire early if it was in use while the time was wrong (see
+    /// `WrongTime`).
     EarlyIterator "an iterator ends early", "operations/clocks.md",
         "A believed step ends them early.";
-    /// A request that was signed before a jump of days, or sent while a clock was set.
+    /// A signature may be refused for its date if the clocks jumped ahead by days after the request
+    /// was signed, or if a clock was stepped while the request was sent.
     UndatedSignature "a signature has another time", "operations/clocks.md",
         "The cluster time. A signature may also have the time that most machines show";
-    /// A process has started after a jump of days or under a wrong time, and a node has logged that it doubts the time.
+    /// Expiry may be suspended during a hold-down period. This requires that a process started
+    /// after a jump of days or while the time was wrong, and that a node has logged the hold-down
+    /// period.
     Doubt "nothing expires during a doubt", "operations/clocks.md",
         "Meanwhile data is dated by the later time and expires by the earlier one.";
 
-    /// With a backlog of 6,000 bytes, a history may have a gap around a write of its table.
+    /// If the backlog is limited to 6,000 bytes, a table's archived history may have a gap around
+    /// any write to that table.
     FullBacklog "a full backlog leaves a gap", "guide/backups.md",
         "Beyond that the history has a *gap*, and begins again with a new copy.";
-    /// For a while after a fault of the object store, a pause or a slow disk.
+    /// The archive may be unusable for a while after a fault of the object store, a pause or a slow
+    /// disk.
     ArchiveAway "the archive cannot be used", "operations/disaster-recovery.md",
         "An archive cannot be used, or needs another key";
-    /// A restore or an export whose table has been deleted, or has had its recovery switched, since the job began.
+    /// A restore or an export may fail if, since the job began, its table has been deleted or has
+    /// had point-in-time recovery switched on or off.
     HistoryDeleted "a history is deleted", "guide/backups.md",
         "Switching recovery off deletes it";
-    /// The times, system backups and tokens of imports from before a jump of days.
+    /// After the clocks jump ahead by days, earlier restore points, system backups and import
+    /// tokens may have expired.
     HistoryExpired "a history expires", "guide/backups.md",
         "For `RecoveryPeriodInDays`, 35 by default.";
-    /// A backup whose table's deletion began before `CreateBackup` returned.
+    /// A backup may be lost if the deletion of its table began before `CreateBackup` returned.
     BackupOfDeletedTable "a deletion overtakes a backup", "guide/backups.md",
         "Once `CreateBackup` has succeeded, a deletion of the table waits until the backup is complete.";
-    /// Disaster recovery may split transactions between tables if it says so.
+    /// Disaster recovery may restore only part of a transaction across tables, if it prints a
+    /// warning.
     WarnedRestore "a restore warns of split transactions", "operations/disaster-recovery.md",
         "a transaction across tables is whole or absent, unless the command warns of one of its tables";
-    /// It may do so without a word if a replica has been down, slow, cut off or lagging in the six seconds before.
+    /// Disaster recovery may restore part of a transaction without a warning, if a replica was
+    /// down, slow, cut off or lagging in the preceding six seconds.
     IdleByMistake "a table is taken for idle", "operations/disaster-recovery.md",
         "A table can be taken for idle by mistake, if the replica that was asked is cut off or over two seconds behind.";
 
-    /// Only the machine whose log or store a fault has damaged, until its repair.
+    /// A node may exit if a fault has damaged its own log or store, until it is repaired.
     DamagedNode "a damaged node exits", "operations/repair.md",
         "A node whose store is damaged refuses to start.";
-    /// Only the process whose disk has failed or was full.
+    /// A process may exit if its own disk has failed or was full.
     FailedDisk "a node with a failed disk exits", "operations/storage.md",
         "A node also exits with code 4 if its disk fails a write or a sync";
-    /// A router, a repair, `init`, or a node that joins.
+    /// A router, a repair, `init` or a joining node may exit because it cannot reach the cluster.
     UnreachedCluster "a process gives up on its cluster", "operations/joining.md",
         "It exits with code 3 after `join_timeout`";
-    /// Once, for a node that has missed a change of the master key.
+    /// A node that has missed a change of the master key may be refused once.
     RefusedKey "a node with an old key is refused", "operations/encryption.md",
         "A node that it refuses exits with code 2.";
-    /// A clone, which no check of Raft follows, and its original once the clone has run.
+    /// A clone of a node is exempt from the Raft checks. Once the clone has run, the original is
+    /// exempt too.
     Clone "a clone stands for its node", "operations/repair.md",
         "A copy that starts while its original is stopped counts as that node at a new address, and the original is then the outdated one.";
-    /// The node with an old disk, or any node during a disaster.
+    /// A node may report that it has lost data, and rejoin. This applies to the node with an old
+    /// disk, and to any node during a disaster.
     ForgottenData "a node with an old disk joins again", "operations/repair.md",
         "If a peer remembers more than the node has, then or later, the node logs `this node has forgotten data` and restarts itself.";
-    /// A repair may set aside the last copy of a table or an index whose deletion a client has begun.
+    /// A repair may set aside the last copy of a table or an index, if a client has begun to delete
+    /// that table or index.
     UnwantedCopy "a repair discards a deleted table", "operations/repair.md",
         "A store that seems sound stays while any group needs it";
 
     /// From a disaster until the cluster has settled, Raft's invariants may break in the groups that lost a majority.
     RewoundLog "a disaster takes entries back", "operations/recovery.md",
         "The survivors cannot know how many entries came after it.";
-    /// For that time after old disks on several nodes, a replica may halt because a leader contradicts it.
+    /// After several nodes have restarted from old disks, and until the cluster has settled, a
+    /// replica may halt because a leader contradicts its log.
     OverwrittenEntries "old disks overwrite entries", "operations/repair.md",
         "A replica that has committed those entries halts with `COMMIT-3`, and the overwritten writes are lost.";
-    /// The writes from before a disaster that no surviving replica had applied.
+    /// A disaster may lose the earlier writes that no surviving replica had applied.
     LostWrites "a disaster loses writes", "operations/recovery.md",
         "The latest ones may be gone.";
-    /// A write that was refused before a disaster, if no surviving replica had applied a later one.
+    /// A write that was refused before a disaster may take effect, unless a surviving replica had
+    /// applied a later write.
     RevivedWrite "a disaster applies a refused write", "operations/recovery.md",
         "One that got no answer, or was refused while the survivors were cut off, may take effect";
-    /// The tables, streams, keys and backups that were created, changed or withdrawn before a disaster.
+    /// A disaster may undo the earlier creation, change or removal of tables, streams, keys and
+    /// backups.
     LostChanges "a disaster undoes changes", "operations/recovery.md",
         "The latest ones may be undone";
-    /// Until the tables from before a disaster are deleted, a commit record may go before its locks.
+    /// Until the tables from before a disaster are deleted, a commit record may be deleted before
+    /// the locks of its transaction.
     TornTransaction "a disaster tears a transaction", "operations/recovery.md",
         "A transaction over several groups may be applied in part";
-    /// For that time, a check may find differences.
+    /// Until the tables from before a disaster are deleted, `ringleader check` may find
+    /// differences.
     Rebuilding "an index differs after a disaster", "operations/recovery.md",
         "While health says `rebuilding`, an index may lack updates or show lost ones";
-    /// For that time, a history may break off.
+    /// Until the tables from before a disaster are deleted, a table's archived history may break
+    /// off.
     RewoundArchive "a disaster leaves a gap", "operations/check.md",
         "The history has a gap. The files with lost writes stay for 35 days";
-    /// The stream of a table that has lost all replicas of some item.
+    /// A table's stream is exempt if the table has lost all replicas of some item.
     LostPartition "a disaster takes a whole partition", "operations/recovery.md",
         "Its range is empty and takes writes.";
 
-    /// A replica that faults have cut off for ten seconds keeps its table, and the writes above its floor may be lost.
+    /// A replica of a global table that faults have cut off for ten seconds may be removed. It
+    /// keeps its table, and its writes above its floor may be lost.
     SilentReplica "a silent replica is removed", "guide/global-tables.md",
         "`Delete` removes a replica without its undelivered writes if it has been silent for 10 s";
-    /// The writes above the floor of a region that is lost for good.
+    /// A region that is lost permanently may take its writes above its floor with it.
     LostRegion "a lost region takes writes along", "guide/global-tables.md",
         "That region may lack the latest writes until the failed one returns";
-    /// A change of the throughput in a replica that is removed later.
+    /// A change of the throughput may be lost if it was made in a replica that is removed later.
     LeavingSetting "a removed replica takes a setting along", "guide/global-tables.md",
         "It does not wait for its last changes of shared settings to arrive.";
 }
@@ -201,8 +235,9 @@ impl Exemption {
 }
 
 impl Record {
-    /// Returns `applies`, and counts the exemption if so. Ask only about an outcome that would otherwise be a violation,
-    /// or about a check that would otherwise be made.
+    /// Returns `applies`, and counts the exemption if it is true. To keep the counts meaningful,
+    /// call this only for an outcome that would otherwise be a violation, or for a check that would
+    /// otherwise run.
     pub(super) fn excuses(&self, exemption: Exemption, applies: bool) -> bool {
         self.add(exemption.event(), applies.into());
         applies

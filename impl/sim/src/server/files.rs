@@ -1,5 +1,6 @@
-//! A machine's file system, on one simulated disk. The disk's names are whole paths, and a directory is an empty
-//! file whose name ends in a slash. Syncing any directory makes all names durable, as on ext4.
+//! A machine's file system, stored on one simulated disk. Each file's name on the disk is its whole
+//! path, and a directory is an empty file whose name ends in a slash. Syncing any directory makes
+//! all names durable, as on ext4.
 
 use ringleader_node::system::Files;
 use ringleader_storage::disk::{Disk, DiskFile, SimulatedDisk, Volume};
@@ -7,11 +8,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The configuration file. It is not on the disk, so no fault reaches it.
+/// The path of the configuration file. The file is not on the simulated disk, so no fault affects
+/// it.
 pub(super) const CONFIGURATION: &str = "/ringleader.toml";
 pub(super) const DATA: &str = "/data";
 
-/// Lines that a script puts before the configuration.
+/// The path of a file whose lines are prepended to the configuration. Scripted tests write it.
 pub(super) const EXTRA_SETTINGS: &str = "/extra.toml";
 
 /// The files of a process.
@@ -29,7 +31,8 @@ fn directory_name(path: &Path) -> String {
 }
 
 impl FileSystem {
-    /// The names of a file, or of a directory and all that it holds.
+    /// Returns the disk's name for the file at `path`, or the names of the directory at `path` and
+    /// of everything in it.
     fn names_at(&self, path: &Path) -> io::Result<Vec<String>> {
         let (file, directory, mut names) = (name(path), directory_name(path), self.disk.list()?);
         names.retain(|it| *it == file || it.starts_with(&directory));

@@ -15,15 +15,15 @@ use ringleader_replica::Role;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// No process starts and ends within this time.
+/// The sampling interval. It is too short for a process to start and end between two samples.
 const SAMPLE_INTERVAL_MS: u64 = 5;
 
 async fn get(client: &mut Connections, machine: usize, path: &str) -> Option<Reply> {
     client.http(machine, ("GET", path), &[], b"").await
 }
 
-/// The groups that would have no quorum of running voters without a node. Partitions are left out, because
-/// their replicas outlive a deleted table for a while.
+/// Returns the groups that would lack a quorum of running voters without `node`. Partition groups
+/// are left out, because their replicas outlive a deleted table for a while.
 fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
     let running: Vec<_> = world.nodes().iter().filter_map(|it| it.node()).collect();
     let needs = |group: GroupId| {
@@ -45,7 +45,8 @@ fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
     homes.chain([GroupId::CONTROL]).filter_map(needs).collect()
 }
 
-/// Asks a machine whether a node may stop. A yes is wrong if a group needed the node all the while.
+/// Asks a machine whether `node` may stop, and returns the answer. Fails the run if the answer is
+/// yes although a group needed the node throughout the request.
 async fn may_stop(world: &World, client: &mut Connections, machine: usize, node: NodeId) -> bool {
     let path = format!("/ringleader/safe-to-stop?node={node}");
     let mut needing = groups_that_need(world, node);
@@ -74,7 +75,7 @@ async fn may_stop(world: &World, client: &mut Connections, machine: usize, node:
     status == Some(200)
 }
 
-/// Asks any machine about any node, while the faults last.
+/// Repeatedly asks a random machine about a random node, until the faults end.
 pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
     let mut client = Connections::new(&world, "monitor".to_owned());
     let mut random = Random::fork(world.setup.seed, 40);
@@ -89,7 +90,8 @@ pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
     }
 }
 
-/// `ROUTER-1`: waits until the router of a settled cluster gets an answer from the control plane.
+/// Checks `ROUTER-1` by waiting until the router of a settled cluster gets an answer from the
+/// control plane.
 pub(super) async fn await_router(world: &Rc<World>, report: impl Fn(Pending)) {
     let mut connections = Connections::new(world, "monitor".to_owned());
     while world.setup.has_router
@@ -102,7 +104,8 @@ pub(super) async fn await_router(world: &Rc<World>, report: impl Fn(Pending)) {
     }
 }
 
-/// `LIST`: waits until the list of partitions has every group that holds one, in a settled cluster.
+/// Checks `LIST` in a settled cluster, by waiting until the list of partitions includes every group
+/// that holds a partition.
 pub(super) async fn await_partitions(world: &Rc<World>, report: impl Fn(Pending)) {
     let client = &mut Connections::new(world, "monitor".to_owned());
     loop {
@@ -124,7 +127,8 @@ pub(super) async fn await_partitions(world: &Rc<World>, report: impl Fn(Pending)
     }
 }
 
-/// Waits until every machine is ready and calls the cluster healthy, and says meanwhile what it waits for.
+/// Waits until every machine is ready and reports the cluster as healthy. Meanwhile, passes the
+/// unmet condition to `report`.
 pub(super) async fn await_healthy(world: &Rc<World>, report: impl Fn(Pending)) {
     let client = &mut Connections::new(world, "monitor".to_owned());
     for machine in world.machines().iter().map(|it| it.number) {
@@ -141,7 +145,8 @@ pub(super) async fn await_healthy(world: &Rc<World>, report: impl Fn(Pending)) {
     }
 }
 
-/// Demands that a health report has a kind of problem, and that its remedy has some words.
+/// Asserts that a health report has a problem of the given kind, with a remedy that contains
+/// `words`.
 #[cfg(test)]
 pub(super) fn assert_remedy(report: &serde_json::Value, kind: &str, words: &str) {
     let mut problems = report["problems"].as_array().into_iter().flatten();

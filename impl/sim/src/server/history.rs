@@ -1,6 +1,7 @@
-//! What the clients have written and read, and the checks of that.
+//! Records the clients' writes and reads, and checks that history.
 //!
-//! Every write has a value of its own, and a refused write is not recorded. So a read of its value is a violation.
+//! Every write has a unique value, and a refused write is not recorded. Reading the value of a
+//! refused write is therefore a violation.
 
 mod freshness;
 mod prefix;
@@ -14,10 +15,11 @@ use crate::violation::Violation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// An item. Each table of a name has keys of its own, so that nothing of an earlier one can pass for its data.
+/// The key of an item. Successive tables with the same name use different keys, so that data from
+/// an earlier table cannot be mistaken for data of the current one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    /// Numbers the tables of a run in the order of their creation.
+    /// The table's number. Tables are numbered in the order of their creation.
     pub(super) table: usize,
     pub(super) partition: u64,
     pub(super) sort: u64,
@@ -29,24 +31,24 @@ impl fmt::Debug for Key {
     }
 }
 
-/// What an operation did with an item. `None` is an absent item.
+/// An operation's read or write of one item. A value of `None` means that the item is absent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Access {
     Read(Option<u64>),
     Write(Option<u64>),
 }
 
-/// How much an operation promises.
+/// The consistency that an operation guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
-    /// It is linearizable.
+    /// The operation is linearizable.
     Strict,
-    /// The same, for a write that may lock its items.
+    /// The operation is a linearizable write that may lock its items.
     Transaction,
     /// A consistent query or scan. It does not wait for locks, so it may see a part of a transaction that has not
     /// returned.
     Committed,
-    /// It returns something that was written.
+    /// An eventually consistent read, which may return any value that was written.
     Eventual,
 }
 
@@ -55,7 +57,7 @@ pub(super) struct Operation {
     pub(super) name: &'static str,
     pub(super) level: Level,
     pub(super) invoked: u64,
-    /// `None` if the outcome is unknown.
+    /// The moment at which the operation returned, or `None` if its outcome is unknown.
     pub(super) returned: Option<u64>,
     pub(super) accesses: Vec<(Key, Access)>,
 }
@@ -65,41 +67,44 @@ pub(super) struct Operation {
 pub(super) struct Write {
     pub(super) value: Option<u64>,
     pub(super) invoked: u64,
-    /// `u64::MAX` if the outcome is unknown.
+    /// The moment at which the write returned, or `u64::MAX` if its outcome is unknown.
     pub(super) returned: u64,
     is_transaction: bool,
 }
 
 impl Write {
-    /// A write that has its place in the order of its item between two moments.
+    /// Creates a write that took effect between the moments `invoked` and `returned`.
     pub(super) fn between(value: Option<u64>, invoked: u64, returned: u64) -> Self {
         Self { value, invoked, returned, is_transaction: false }
     }
 }
 
-/// Is told of each exemption that a check uses.
+/// A callback that is called for each exemption that a check uses.
 pub(super) type Excuse<'e> = &'e dyn Fn(Exemption);
 
-/// A violation, and the moment at which the operation that shows it returned, if there is one.
+/// A violation, with the moment at which the offending operation returned, if there is such an
+/// operation.
 pub(super) type Finding = (Violation, Option<u64>);
 
 #[derive(Clone, Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
-    /// For some tables, the moment from which reads promise nothing, because they may have reached the next table of
-    /// that name.
+    /// The moment from which reads of a table guarantee nothing, because they may have reached the
+    /// next table with the same name. Only some tables have such a moment.
     ends: BTreeMap<usize, u64>,
     /// The moment at which each deleted table was found to be gone. No later table of its name existed before.
     gone: BTreeMap<usize, u64>,
-    /// The values whose time to live may have ended, each with a moment at which it had not.
+    /// The values that may have expired, each with a moment at which it certainly had not yet
+    /// expired.
     short_lived: BTreeMap<(Key, u64), u64>,
-    /// The other values with a time to live, by its last second.
+    /// The other values that have a time to live, ordered by the second at which they expire.
     deadlines: BTreeSet<(u64, Key, u64)>,
-    /// The second that no node had reached when a client last looked, and that moment.
+    /// The result of the latest look at the clocks: a second that no node had passed, and the
+    /// moment of that look.
     present: (u64, u64),
     /// The tables whose time to live a client has begun to enable.
     with_expiry: BTreeSet<usize>,
-    /// By the moment at which a request returned.
+    /// How each request was sent, keyed by the moment at which it returned.
     origins: BTreeMap<u64, Origin>,
 }
 
@@ -117,7 +122,7 @@ impl History {
         }
     }
 
-    /// Notes that no node has gone beyond a second at a moment.
+    /// Records that, at `moment`, no node's clock has passed `second`.
     pub(super) fn pass_time(&mut self, second: u64, moment: u64) {
         while let Some(&(_, key, value)) = self.deadlines.first().filter(|it| it.0 <= second) {
             self.deadlines.pop_first();
@@ -130,7 +135,7 @@ impl History {
         self.with_expiry.insert(table);
     }
 
-    /// The values with which an item may vanish.
+    /// Returns the values that may expire, so that their items vanish.
     fn expiring(&self) -> BTreeSet<(Key, u64)> {
         let expires = |it: &&(Key, u64)| self.with_expiry.contains(&it.0.table);
         self.short_lived.keys().filter(expires).copied().collect()
@@ -164,8 +169,8 @@ impl History {
         writes
     }
 
-    /// Whether an item's value is older than another: every write of the first had returned before any write of the
-    /// second began.
+    /// Returns whether the value `first` is older than `second`. That is so if every write of
+    /// `first` had returned before any write of `second` began.
     pub(super) fn is_older(writes: &[Write], first: Option<u64>, second: Option<u64>) -> bool {
         let of = |value| writes.iter().filter(move |it| it.value == value);
         let latest = of(first).map(|it| it.returned).max().unwrap_or(0);
@@ -177,9 +182,9 @@ impl History {
         self.with_observed_writes().check_reads(excuse)
     }
 
-    /// Returns the history in which a write of unknown outcome has returned with the first read that shows its value.
-    /// Even an eventual read proves that the write has taken effect. A transaction is left as it is, because it may
-    /// still hold locks, or be repeated.
+    /// Returns a copy of the history in which each write of unknown outcome counts as returned once
+    /// a read has shown its value. Even an eventual read proves that the write has taken effect.
+    /// Transactions are left unchanged, because they may still hold locks, or be repeated.
     fn with_observed_writes(&self) -> Self {
         let mut observed = BTreeMap::<_, u64>::new();
         for (operation, at) in self.operations.iter().filter_map(|it| Some((it, it.returned?))) {
@@ -243,7 +248,8 @@ impl History {
     }
 }
 
-/// A read returns what some write has written. If it is fresh, no later write had ended before it began.
+/// Checks that a read returns a value that some write has written. If `is_fresh` is set, also
+/// checks that no later write had finished before the read began.
 fn check_read(
     read: &Operation,
     (key, value): (Key, Option<u64>),

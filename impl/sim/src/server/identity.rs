@@ -1,4 +1,5 @@
-//! Checks that identities and last copies are kept.
+//! Checks that stores and nodes keep their identities, and that the last copy of a partition is
+//! never discarded.
 //!
 //! * `IDENTITY-1` a new store never has the id of an earlier one;
 //! * `IDENTITY-2` no node is drained unless the operator has asked for that, or the node has forgotten data;
@@ -14,7 +15,7 @@ use ringleader_node::Node;
 use ringleader_state::NodeState;
 use std::rc::Rc;
 
-/// `IDENTITY-1`, for a node that has started.
+/// Checks `IDENTITY-1` for a node that has started.
 pub(super) fn check_store(world: &World, machine: &Machine, node: &Node<NodeState>, is_new: bool) {
     let id = node.store().expect("a node has a store").id();
     if !world.store_ids.borrow_mut().insert(id) && is_new {
@@ -24,7 +25,8 @@ pub(super) fn check_store(world: &World, machine: &Machine, node: &Node<NodeStat
     }
 }
 
-/// `IDENTITY-2`, as far as the machine `at` answers.
+/// Checks `IDENTITY-2` against the cluster state that machine `at` reports. Does nothing if that
+/// machine cannot be reached.
 pub(super) async fn check_drains(world: &Rc<World>, at: usize) {
     let ids: Vec<_> = world.nodes().into_iter().map(|it| (it.id.get(), it)).collect();
     let mut client = Connections::new(world, "monitor".to_owned());
@@ -55,8 +57,9 @@ pub(super) fn note_holdings(machine: &Machine) {
     }
 }
 
-/// `KEEP-1`, for a node whose intact store a repair has replaced. Only groups that lost machines held count, because
-/// any other group without replicas was deleted.
+/// Checks `KEEP-1` for a node whose intact store a repair has replaced. Only groups that had a
+/// replica on a lost machine count, because any other group without replicas must have been
+/// deleted.
 pub(super) fn check_repair(world: &World, repaired: &Machine) {
     let mut others = world.nodes();
     others.retain(|it| it.number != repaired.number);

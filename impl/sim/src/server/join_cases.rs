@@ -52,7 +52,7 @@ fn join_by_name() -> String {
     format!("join_timeout = 0\njoin = \"{SERVICE_NAME}:{PEER_PORT}\"\n")
 }
 
-/// The settings of a founder of a cluster that began on the hosts 0, 1 and 2.
+/// Returns the settings of a founder of a cluster that began on the hosts 0, 1 and 2.
 fn listed(founder: &Machine) -> String {
     let replicas =
         [0, 1, 2].map(|id| format!("{{ id = {id}, address = \"{}:{PEER_PORT}\" }}", ip(id)));
@@ -81,7 +81,8 @@ fn are_connected(machines: &[Rc<Machine>]) -> bool {
     nodes.is_some_and(|all| all.iter().all(|one| all.iter().all(|it| one.is_reachable(it.id()))))
 }
 
-/// Whether the machine is one of the three voters of the home group and of the control group.
+/// Returns whether the machine is one of the three voters of both the home group and the control
+/// group.
 fn votes(machine: &Rc<Machine>) -> bool {
     [GroupId(0), GroupId::CONTROL].into_iter().all(|group| {
         let report = machine.node().and_then(|node| node.report(group));
@@ -134,13 +135,13 @@ impl Site {
         process::run((&self.world, &machine), settings, command).await.unwrap()
     }
 
-    /// How many machines have run as the node 0 of a cluster that `init` has founded.
+    /// Returns how many machines have run as node 0 of a cluster that `init` has founded.
     fn foundings(&self) -> usize {
         let machines = &self.world.machines()[FOUNDERS..];
         machines.iter().filter(|it| it.id.get() == Some(NodeId(0))).count()
     }
 
-    /// The body of the first answer that is no server error.
+    /// Repeats a request until the response is not a server error, and returns its body.
     async fn call(&self, machine: &Machine, operation: &str, body: &Value) -> Value {
         let mut client = Connections::new(&self.world, "client".to_owned());
         for _ in 0..60 {
@@ -152,7 +153,8 @@ impl Site {
         panic!("machine {} does not serve {operation}", machine.number);
     }
 
-    /// Creates a table through a machine, which must list all earlier ones too.
+    /// Creates a table through a machine, and asserts that the machine also lists all earlier
+    /// tables.
     async fn expect_service(&self, machine: &Machine) {
         self.tables.update(|count| count + 1);
         let table = json!({
@@ -173,7 +175,8 @@ fn founders_and_a_router_find_each_other_after_swaps_and_moves() {
         site.bootstrap("").await;
         let router = site.add(Role::Router, 9, &join_by_name());
         site.expect_service(&router).await;
-        // A swap with a seed that is gone, a move with one API address, and one without `replicas`.
+        // Try three changes: the founders swap addresses and their seed is gone, they move and know
+        // only one API address, and they move without a `replicas` list.
         for (hosts, seeds, keeps_list) in [
             ([1, 2, 0], join(&[99], PEER_PORT), true),
             ([10, 11, 12], join(&[11], API_PORT), true),
@@ -208,7 +211,8 @@ fn joined_nodes_that_move_together_meet_without_the_control_plane() {
         until("the nodes join", || are_connected(&joined)).await;
         power_off(&site.founders[1..]).await;
         power_off(&joined).await;
-        // Without seeds, only the founder that is left can tell each where the other is.
+        // The nodes have no seeds, so only the remaining founder can give each the other's new
+        // address.
         site.start(&joined[0], 13, "");
         site.start(&joined[1], 14, "");
         until("the nodes meet", || are_connected(&joined)).await;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// The key of the credentials file, and its secret.
+/// The access key in the credentials file, and its secret.
 pub(super) const ROOT: (&str, &str) = ("ROOT", "secret");
 
 /// The `access_grace` of [`SETTINGS`].
@@ -10,7 +10,8 @@ pub(super) const GRACE_MS: u64 = 2_000;
 
 pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\naccess_secret_file = \"/access.secret\"\naccess_grace = 2\naudit_bytes = 65536";
 
-/// These files are not on the disk, so no fault reaches them.
+/// Returns the content of the credentials file or of a secret file. These files are not on the
+/// simulated disk, so no fault affects them.
 pub(super) fn file(path: &Path) -> Option<Vec<u8>> {
     match path.to_str()? {
         "/credentials" => Some(

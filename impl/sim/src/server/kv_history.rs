@@ -1,4 +1,5 @@
-//! What the clients have written to and read from the tables of Dynamo mode that are not strong, and the checks of that.
+//! Records the clients' writes and reads on the Dynamo mode tables that are not strongly
+//! consistent, and checks that history.
 
 use super::exemptions::Exemption;
 use super::history::{Excuse, Finding, Key};
@@ -15,17 +16,19 @@ pub(super) struct KvHistory {
 pub(super) struct Write {
     pub(super) key: Key,
     pub(super) value: Option<u64>,
-    /// The values of the read whose context it had. `None` for a delete that replaces whatever it finds.
+    /// The values of the read whose context the write carried. This is `None` for a delete without
+    /// a context, which replaces whatever it finds.
     pub(super) seen: Option<BTreeSet<u64>>,
     pub(super) invoked: u64,
-    /// `None` unless it was acknowledged.
+    /// The moment at which the write was acknowledged, or `None` if it never was.
     pub(super) returned: Option<u64>,
     pub(super) is_strict: bool,
     /// Whether one node's acknowledgement was enough.
     pub(super) is_single: bool,
-    /// The earliest and the latest time that a node with the right time may have given it, in milliseconds.
+    /// The earliest and the latest timestamp that a node with a correct clock may have given the
+    /// write, in milliseconds.
     pub(super) clocks: (u64, u64),
-    /// Whether it may have got a wrong time.
+    /// Whether the write may have a wrong timestamp.
     pub(super) is_misdated: bool,
 }
 
@@ -37,16 +40,16 @@ pub(super) struct Read {
     pub(super) promise: Promise,
 }
 
-/// Which of the writes that were acknowledged before it a read must show.
+/// Which previously acknowledged writes a read must reflect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Promise {
-    /// Those with a strict quorum.
+    /// The read must reflect the writes that had a strict quorum.
     Strict,
-    /// The one that was invoked at this moment.
+    /// The read must reflect its session's write, which was invoked at the given moment.
     Session(u64),
-    /// All, because the cluster has settled.
+    /// The read must reflect all writes, because the cluster has settled.
     Final,
-    /// The same in a table where the last write wins.
+    /// The read must reflect all writes, as for `Final`, but in a table where the last write wins.
     Latest,
 }
 
@@ -64,7 +67,7 @@ impl Write {
 }
 
 impl KvHistory {
-    /// Checks all reads. At the moments `losses`, a node has lost its data.
+    /// Checks all reads. `losses` lists the moments at which a node lost its data.
     pub(super) fn check(&self, losses: &[u64], excuse: Excuse<'_>) -> Result<(), Finding> {
         for read in &self.reads {
             let writes = self.writes_before(read);
@@ -90,7 +93,8 @@ impl KvHistory {
         Ok(())
     }
 
-    /// Says how a read after a disaster has less than the values `held` of a surviving replica, if it has.
+    /// Checks that a read after a disaster reflects the values `held` by a surviving replica.
+    /// Returns a description of what is missing, if anything.
     pub(super) fn check_remains(
         &self,
         read: &Read,
@@ -107,7 +111,8 @@ impl KvHistory {
     }
 }
 
-/// Says how a read fails to reflect one of the `writes` of its key.
+/// Checks that a read reflects `write`, which is one of the `writes` to its key. If not, returns a
+/// description of the problem.
 fn fault_of(read: &Read, write: &Write, writes: &[&Write], excuse: Excuse<'_>) -> Option<String> {
     if read.promise != Promise::Latest {
         return lost_or_revived(read, write, writes);
@@ -123,7 +128,9 @@ fn fault_of(read: &Read, write: &Write, writes: &[&Write], excuse: Excuse<'_>) -
     fault
 }
 
-/// A read of siblings returns a write unless another has replaced it, and returns nothing that the write has replaced.
+/// Checks a read of siblings against one write, and describes any problem. The read must return the
+/// write's value unless another write has replaced it, and must return no value that the write has
+/// replaced.
 fn lost_or_revived(read: &Read, write: &Write, writes: &[&Write]) -> Option<String> {
     let is_lost = |value: &u64| {
         !read.values.contains(value) && !writes.iter().any(|it| it.may_replace(write, *value))
@@ -133,7 +140,9 @@ fn lost_or_revived(read: &Read, write: &Write, writes: &[&Write]) -> Option<Stri
     lost.or_else(|| revived.map(|it| format!("{it} is back")))
 }
 
-/// Where the last write wins, a put that is later than every delete leaves a value, and none that is older than itself.
+/// Checks a read against one put in a table where the last write wins, and describes any problem.
+/// If the put is later than every delete, the read must return a value, and that value must not be
+/// older than the put.
 fn overtaken(
     read: &Read,
     write: &Write,
@@ -152,7 +161,8 @@ mod tests {
 
     const KEY: Key = Key { table: 0, partition: 0, sort: 0 };
 
-    /// Whether a read may return `values` after these writes, which follow each other and have no context.
+    /// Returns whether a read may return `values` after the given writes, which are sequential and
+    /// have no context.
     fn allows(promise: Promise, writes: &[Option<u64>], values: &[u64]) -> bool {
         let write = |(at, &value): (u64, &Option<u64>)| Write {
             key: KEY,
@@ -168,7 +178,8 @@ mod tests {
         let values = values.iter().copied().collect();
         let reads = vec![Read { key: KEY, values, invoked: 98, returned: 99, promise }];
         let writes = (0..).zip(writes).map(write).collect();
-        // A node has lost its data, which excuses no write that has a second copy.
+        // Include the loss of a node's data. It must not excuse the loss of a write that has a
+        // second copy.
         KvHistory { writes, reads }.check(&[50], &drop).is_ok()
     }
 

@@ -1,4 +1,4 @@
-//! `LEASE-1`: no replica leads while the lease of an earlier leader of its group holds.
+//! Checks `LEASE-1`: no replica leads while an earlier leader of its group still holds a lease.
 
 use super::world::World;
 use ringleader_core::host::GroupId;
@@ -14,7 +14,8 @@ pub(super) fn check(world: &World, leader: usize, (group, term): (GroupId, Term)
         }
         let process = machine.process.borrow().as_ref().and_then(std::rc::Weak::upgrade);
         let Some((node, process)) = machine.node().zip(process) else { continue };
-        // A lease holds by its holder's clock, which only the holder's process can read.
+        // A lease is measured by its holder's clock, which can be read only from inside the
+        // holder's process.
         let leased = system::enter(process, || node.reader(group).leased_term());
         if let Some(earlier) = leased.filter(|it| *it < term) {
             let detail = format!(

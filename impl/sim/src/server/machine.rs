@@ -19,13 +19,13 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The true time of day at which every run begins, in seconds since 1970.
+/// The true wall-clock time at which every run begins, in seconds since 1970.
 pub(super) const FIRST_SECOND: u64 = 1_800_000_000;
 
-/// A fault sets a clock by a multiple of this.
+/// One hour. Faults step a clock by a multiple of this amount.
 pub(super) const HOUR_MS: i64 = 3_600_000;
 
-/// What a machine runs.
+/// The role of a machine in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Founder,
@@ -33,11 +33,12 @@ pub(super) enum Role {
     Router,
 }
 
-/// How a process is to end, and what happens to its machine then.
+/// An instruction that says how a process is to end, and what then happens to its machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Order {
     pub(super) ending: Ending,
-    /// The process goes on until its disk has reached its [`SimulatedDisk::crash_after`].
+    /// Whether the process keeps running until its disk reaches the point set by
+    /// [`SimulatedDisk::crash_after`].
     pub(super) awaits_write: bool,
     pub(super) down_ms: u64,
     pub(super) sequel: Sequel,
@@ -53,13 +54,13 @@ pub(super) enum Ending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sequel {
     Restart,
-    /// It restarts only when [`Machine::stays_away`] is cleared.
+    /// The machine restarts only when [`Machine::stays_away`] is cleared.
     StayAway,
     Move,
     DamageLog,
     DamageStore,
     ReplaceDisk,
-    /// It restarts from [`Machine::old_disk`].
+    /// The machine restarts from [`Machine::old_disk`].
     RestoreDisk,
     /// The operator runs `repair`, although nothing is damaged.
     Repair,
@@ -68,59 +69,63 @@ pub(super) enum Sequel {
 
 pub(super) struct Machine {
     pub(super) number: usize,
-    /// Its position in its cluster. That is its number, unless there are several regions.
+    /// The machine's index within its cluster. This equals `number` unless there are several
+    /// regions.
     pub(super) position: usize,
     pub(super) role: Role,
-    /// How often it has changed its address.
+    /// How often the machine has changed its address.
     pub(super) moves: Cell<u8>,
-    /// How often it has lost power.
+    /// How often the machine has lost power.
     pub(super) boots: Cell<u32>,
-    /// How many of its processes have ended.
+    /// How many of the machine's processes have ended.
     pub(super) exits: Cell<u32>,
     pub(super) disk: RefCell<SimulatedDisk>,
     pub(super) old_disk: RefCell<SimulatedDisk>,
-    /// Its disk is copied to `old_disk` once it has written in so many more turns.
+    /// A countdown of the turns in which the process writes. When it runs out, the disk is copied
+    /// to `old_disk`.
     pub(super) copied_after: Cell<Option<u64>>,
-    /// Its next start is from `old_disk`, together with other machines.
+    /// Whether the machine's next start uses `old_disk`, as part of a rollback of several machines.
     pub(super) goes_back: Cell<bool>,
-    /// It runs from a copy of another machine's disk, and no client knows it.
+    /// Whether the machine runs from a copy of another machine's disk. Clients never send requests
+    /// to a clone.
     pub(super) is_clone: bool,
-    /// The partitions of which it had a replica when its process last ended.
+    /// The partitions of which the machine had a replica when its process last ended.
     pub(super) held: RefCell<Vec<(GroupId, Source)>>,
     pub(super) clock: RefCell<Clock>,
     pub(super) random: RefCell<Random>,
     pub(super) paused_until: Cell<Instant>,
     pub(super) slow_until: Cell<Instant>,
-    /// The longest delay of its disk until then.
+    /// The longest delay of the disk until `slow_until`.
     pub(super) slow_ms: Cell<u64>,
-    /// How many faults make its disk hang now.
+    /// The number of active faults that make the disk hang.
     pub(super) disk_hangs: Cell<u32>,
-    /// How many such faults have ended.
+    /// The number of disk hangs that have ended.
     pub(super) ended_hangs: Cell<u32>,
     pub(super) lags_until: Cell<Instant>,
     pub(super) overloaded_until: Cell<Instant>,
-    /// How many faults fill its disk now.
+    /// The number of active faults that fill the disk.
     pub(super) fillers: Cell<u32>,
-    /// Its disk has failed or was full since its process started, so that process may stop.
+    /// Whether the process is allowed to exit, because its disk has failed or been full since it
+    /// started.
     pub(super) may_stop: Cell<bool>,
-    /// Its store may be damaged, so it may need a repair.
+    /// Whether the store may be damaged, and so may need a repair.
     pub(super) may_be_damaged: Cell<bool>,
     pub(super) is_running: Cell<bool>,
     pub(super) stays_away: Cell<bool>,
     pub(super) is_draining: Cell<bool>,
     pub(super) is_retired: Cell<bool>,
-    /// The operating system as its last process saw it.
+    /// The simulated operating system of the machine's most recent process.
     pub(super) process: RefCell<Option<Weak<dyn System>>>,
     /// The node, while it runs.
     pub(super) node: RefCell<Option<Node<NodeState>>>,
-    /// The id with which it has run last.
+    /// The node id with which the machine last ran.
     pub(super) id: Cell<Option<NodeId>>,
-    /// The number of the master key with which it has run last.
+    /// The number of the master key with which the machine last ran.
     pub(super) key: Cell<u8>,
     pub(super) order: Cell<Option<Order>>,
-    /// Stands for SIGTERM.
+    /// The simulated SIGTERM.
     pub(super) terminate: Notify,
-    /// Makes the process look at its order.
+    /// Wakes the process, so that it checks `order`.
     pub(super) waker: RefCell<Option<Waker>>,
 }
 
@@ -176,7 +181,8 @@ impl Machine {
         }
     }
 
-    /// Returns a machine with this one's configuration and a copy of its disk, at the place of `position`.
+    /// Returns a machine with this machine's configuration and a copy of its disk. The clone gets
+    /// the number and address that belong to `position`.
     pub(super) fn cloned(&self, setup: &Setup, position: usize, now_ms: u64) -> Self {
         let other = Self::new(setup, position, Role::Joiner, now_ms);
         other.disk.replace(self.copy_disk());
@@ -185,7 +191,8 @@ impl Machine {
         Self { position: self.position, role: self.role, is_clone: true, ..other }
     }
 
-    /// A loopback address, so that the administrative routes take every client for a local one.
+    /// Returns the machine's address. It is a loopback address, so that the administrative routes
+    /// treat every client as local.
     pub(super) fn address(&self) -> IpAddr {
         Ipv4Addr::new(127, 1, self.moves.get(), self.number.try_into().unwrap_or(u8::MAX)).into()
     }
@@ -194,7 +201,8 @@ impl Machine {
         self.node.borrow().clone()
     }
 
-    /// What a start would find in its log now. `None` if there is no log, or it is damaged.
+    /// Returns what the node would recover from its log if it started now. Returns `None` if the
+    /// log is missing or damaged.
     pub(super) fn read_log(&self, segment_length: u64) -> Option<Recovered> {
         let copy = FileSystem { disk: self.disk.borrow().copied(), configuration: String::new() };
         let has = |name| copy.exists(&Path::new(DATA).join(name));
@@ -205,7 +213,8 @@ impl Machine {
         Wal::open(&directory, Options { owner, segment_length }).ok().map(|it| it.1)
     }
 
-    /// Ends the process. Returns false if none runs, or it has an order already.
+    /// Orders the process to end. Returns false if no process is running, or if it already has an
+    /// order.
     pub(super) fn end(&self, ending: Ending, down_ms: u64, sequel: Sequel) -> bool {
         if !self.is_running.get() || self.order.get().is_some() {
             return false;
@@ -228,7 +237,7 @@ impl Machine {
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Returns a copy of its disk, without the faults that fill the disk or are about to strike it.
+    /// Returns a copy of the machine's disk, without any capacity limit or pending fault.
     pub(super) fn copy_disk(&self) -> SimulatedDisk {
         let copy = self.disk.borrow().copied();
         copy.restart();
@@ -248,7 +257,7 @@ pub(super) struct Clock {
     since: Instant,
     shown: Duration,
     rate_ppm: i64,
-    /// The time of day at which the machine was switched on, after that at which the run began.
+    /// The wall-clock time at which the machine was switched on, relative to the start of the run.
     pub(super) offset_ms: i64,
     /// How far faults have set the clock ahead.
     pub(super) step_ms: i64,
@@ -265,7 +274,7 @@ impl Clock {
         self.time_with(self.step_ms)
     }
 
-    /// The time of day that it would show if no fault had set it.
+    /// Returns the wall-clock time that the clock would show if no fault had stepped it.
     pub(super) fn unset_time(&self) -> Duration {
         self.time_with(0)
     }
@@ -281,7 +290,7 @@ impl Clock {
         self.shown += time;
     }
 
-    /// How far it is ahead of the run's time, apart from any steps.
+    /// Returns how far the clock is ahead of the run's time, ignoring any steps.
     pub(super) fn skew_ms(&self, now_ms: u64) -> i64 {
         let shown_ms = i64::try_from(self.since_boot().as_millis()).expect("a run is short");
         let ahead_ms = self.offset_ms + shown_ms - now_ms.cast_signed();

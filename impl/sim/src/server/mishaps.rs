@@ -1,7 +1,8 @@
-//! Decides which inner calls of the servers fail or stall, and which hints the servers lose.
+//! The failpoints of the simulated servers. This module decides which internal calls fail or stall,
+//! and which hints the servers lose.
 //!
-//! Each period of mishaps chooses a few places and a few kinds, so that the code behind one of them runs often while
-//! the rest of the cluster still works.
+//! Each failpoint period enables only a few places and a few kinds of failure. The error handling
+//! for those then runs often, while the rest of the cluster still works.
 
 use super::record::Record;
 use crate::random::Random;
@@ -15,20 +16,25 @@ use std::time::Duration;
 /// The longest stall of a call.
 const STALL_MS_MAX: u64 = 1_200;
 
-/// A little longer than a router tries again. No mishap has an effect for longer after its period.
+/// How long a machine stays cut off from a group, which is a little longer than a router keeps
+/// retrying. No failpoint has an effect for longer than this after its period.
 pub(super) const CUT_OFF_MS: u64 = 3_200;
 
-/// How many percent of the direct reads take the way of a request while reads have mishaps. Only a request can fail.
+/// The percentage of direct reads that are sent as requests instead while read failpoints are
+/// active. A direct read cannot fail, but a request can.
 const INDIRECT_PERCENT: u64 = 60;
 
-/// Steady mishaps strike the calls to nodes for this long, and then spare those calls for as long.
+/// Steady failpoints alternate between hitting and sparing the calls to nodes. Each phase lasts
+/// this long.
 const SERVICE_PHASE_MS: u64 = 5_000;
 
-/// Shorter separations of regions do not explain that one is given up. The server waits for ten seconds of silence, and
-/// its last exchange may have been two seconds before the separation.
+/// The shortest separation of regions that justifies giving up on a region. The server waits for
+/// ten seconds of silence, and its last exchange may have been two seconds before the separation
+/// began.
 pub(super) const SEPARATION_MS_MIN: u64 = 8_000;
 
-/// A machine that makes no call to another region for this long may have been able to reach it meanwhile.
+/// The longest gap between two failed calls to another region that still counts as one separation.
+/// During a longer gap, the machine might have been able to reach that region.
 pub(super) const CALL_GAP_MS_MAX: u64 = 2_500;
 
 pub(super) const EVENTS: [&str; 13] = [
@@ -47,45 +53,48 @@ pub(super) const EVENTS: [&str; 13] = [
     "mishap: an outage of a group",
 ];
 
-/// The periods of mishaps in a run.
+/// The failpoint periods of a run.
 pub(super) struct Mishaps {
     record: Rc<Record>,
     random: RefCell<Random>,
     periods: RefCell<Vec<Period>>,
-    /// The machines that cannot write to a group until some time. The outcome of their last write there stays unknown.
+    /// The machines that cannot write to a group, each with the time until which that lasts. The
+    /// outcome of the machine's last write to that group stays unknown.
     cut_off: RefCell<Vec<(usize, Call, u64)>>,
-    /// The groups that refuse all calls until some time. An outage without a group takes that of a later call.
+    /// The groups that refuse all calls, each with the end of its outage. An outage that has no
+    /// group yet is assigned the group of a later call.
     outages: RefCell<Vec<(Option<ClusterGroup>, u64)>>,
-    /// For each machine, the first and the last time of its current run of failed calls to other regions.
+    /// The first and last time of each machine's current streak of failed calls to other regions.
     failed_calls: RefCell<BTreeMap<usize, (u64, u64)>>,
-    /// The last time at which such a run had lasted for [`SEPARATION_MS_MIN`] on some machine.
+    /// The last time at which a streak in `failed_calls` had lasted for [`SEPARATION_MS_MIN`].
     pub(super) separated_ms: Cell<Option<u64>>,
-    /// Whether the router of the next request forgets its map.
+    /// Whether the router that gets the next request forgets its partition map.
     pub(super) forgets_map: Cell<bool>,
 }
 
-/// A group, with the first machine of its cluster.
+/// A group, together with the number of its cluster's first machine, which identifies the cluster.
 type ClusterGroup = (usize, GroupId);
 
-/// The percentages of a run's steady mishaps.
+/// The failure rates of a run's steady failpoints, in percent.
 #[derive(Clone, Copy)]
 pub(super) struct Rates {
     writes: u64,
     reads: u64,
     services: u64,
-    /// Of the requests, those before which a router forgets its map. A map that is often forgotten is never stale.
+    /// The percentage of requests before which a router forgets its map. A high rate would keep the
+    /// map from ever being stale.
     maps: u64,
-    /// Of the requests to the object store, those that it refuses.
+    /// The percentage of requests that the object store refuses.
     pub(super) objects: u64,
-    /// Of the failed attempts, those after which a router gives up.
+    /// The percentage of failed attempts after which a router gives up.
     surrenders: u64,
-    /// Of the periods, those in which the outage of a group begins.
+    /// The percentage of periods in which the outage of a group begins.
     outages: u64,
 }
 
 impl Rates {
-    /// Chooses rates at which most requests still succeed. Most requests read more often than they write, and must get
-    /// as far as their writes.
+    /// Chooses rates at which most requests still succeed. Reads fail less often than writes,
+    /// because most requests make several reads and must get through them to reach their writes.
     pub(super) fn mild(random: &mut Random) -> Self {
         let writes = random.pick(&[8, 16, 24]);
         let (surrenders, outages) = (random.pick(&[0, 0, 50]), random.pick(&[0, 0, 15]));
@@ -108,13 +117,13 @@ impl Rates {
 }
 
 struct Period {
-    /// `None` for all machines.
+    /// The machine that the period affects, or `None` for all machines.
     machine: Option<usize>,
     until_ms: u64,
     percent: u64,
     places: Vec<Place>,
     kinds: Vec<Mishap>,
-    /// How many percent of the writes with a hidden outcome cut their machine off from their group.
+    /// The percentage of unanswered writes that also cut their machine off from their group.
     cut_off_percent: u64,
 }
 
@@ -151,8 +160,9 @@ impl Mishaps {
         }
     }
 
-    /// Begins a period, which mostly strikes all machines and otherwise this one. Dynamo mode runs on one-way
-    /// messages, so `has_kv` makes the period lose those.
+    /// Begins a failpoint period, which usually affects all machines and otherwise only `machine`.
+    /// If `has_kv` is set, the period also loses one-way messages, because Dynamo mode relies on
+    /// them.
     pub(super) fn begin(
         &self,
         machine: usize,
@@ -184,8 +194,8 @@ impl Mishaps {
         });
     }
 
-    /// Begins a period of quick failures at all places of all machines. The calls of `machine` to other nodes and regions may
-    /// have an outage.
+    /// Begins a period of quick failures at all places on all machines. In addition, all calls from
+    /// `machine` to other nodes and regions may fail for a while.
     pub(super) fn begin_steady(&self, duration_ms: u64, rates: Rates, machine: usize) {
         use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
         use Place::{Map, Message, Read, Region, Retry, Service, Write};
@@ -193,10 +203,11 @@ impl Mishaps {
         let mut kinds = vec![Refused, Overloaded, Lost, SlowRequest(stall), SlowAnswer(stall)];
         kinds.extend([Lost, Unanswered, Unanswered, Unanswered]);
         let (now_ms, mut random) = (self.record.now_ms(), self.random.borrow_mut());
-        // A walk over the ring of Dynamo mode makes hundreds of calls to nodes, and must get through now and then.
+        // Spare these calls in every other phase. A walk over the Dynamo mode ring makes hundreds
+        // of calls to nodes, and must succeed occasionally.
         let services =
             if (now_ms / SERVICE_PHASE_MS).is_multiple_of(2) { rates.services } else { 0 };
-        // An outage of the messages lets requests of Dynamo mode time out.
+        // Losing nearly all messages makes Dynamo mode requests time out.
         let messages = if random.below(100) < rates.outages { 90 } else { rates.writes };
         for (places, percent) in [
             (vec![Write], rates.writes),
@@ -250,11 +261,13 @@ impl Mishaps {
         });
     }
 
-    /// Returns whether a group has an outage. All that needs the group then fails together, as when it has no leader.
+    /// Returns whether a group has an outage. Everything that needs the group then fails at the
+    /// same time, as when the group has no leader.
     fn is_out(&self, group: ClusterGroup) -> bool {
         let mut outages = self.outages.borrow_mut();
         outages.retain(|it| self.record.now_ms() < it.1);
-        // The home groups get most calls, and their outages hide those of partitions.
+        // Choose a home group less often. Home groups get most of the calls, and their outages
+        // would mask those of partitions.
         let one_in = if group.1.is_home() { 30 } else { 5 };
         if let Some(outage) = outages.iter_mut().find(|it| it.0.is_none())
             && self.random.borrow_mut().below(one_in) == 0
@@ -270,7 +283,8 @@ impl Mishaps {
         self.periods.borrow().iter().any(|it| now_ms < it.until_ms && it.covers(machine, place))
     }
 
-    /// Returns a kind of mishap if a period strikes this place now, and whether it may cut the machine off.
+    /// Decides whether a failpoint fires at this place now. If so, returns the kind of failure, and
+    /// whether it may cut the machine off.
     fn strike(&self, machine: usize, place: Place) -> Option<(Mishap, bool)> {
         let (mut periods, mut random) = (self.periods.borrow_mut(), self.random.borrow_mut());
         periods.retain(|it| self.record.now_ms() < it.until_ms);
@@ -279,7 +293,8 @@ impl Mishaps {
         Some((random.pick(&period.kinds), random.below(100) < period.cut_off_percent))
     }
 
-    /// Returns what goes wrong with a call of a machine. The cluster is named by its first machine.
+    /// Returns the failure to inject into a machine's call, if any. `cluster` is the number of the
+    /// cluster's first machine.
     pub(super) fn of_call(&self, (cluster, machine): (usize, usize), call: Call) -> Option<Mishap> {
         let (place, event) = match call {
             Call::Write(_) => (Place::Write, EVENTS[4]),
@@ -313,7 +328,8 @@ impl Mishaps {
         Some(mishap)
     }
 
-    /// Notices when mishaps alone separate a machine from the other regions.
+    /// Tracks the calls to other regions, to detect when failpoints alone separate a machine from
+    /// those regions.
     fn note_call_to_region(&self, machine: usize, mishap: Option<Mishap>) {
         let (mut runs, now_ms) = (self.failed_calls.borrow_mut(), self.record.now_ms());
         if matches!(mishap, None | Some(Mishap::SlowRequest(_) | Mishap::SlowAnswer(_))) {

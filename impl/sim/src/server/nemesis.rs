@@ -1,5 +1,6 @@
-//! Injects the faults of a plan, and begins joins and drains. Faults overlap freely, except that only one
-//! machine loses data. The faults that take data from several are in `disaster`.
+//! Injects the faults of a plan, and starts joins and drains. Faults may overlap in any way, except
+//! that only one machine loses data. The faults in which several machines lose data are in
+//! `disaster`.
 
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
 use super::mishaps::{CUT_OFF_MS, Rates};
@@ -13,15 +14,15 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// A fault whose trigger has not come by then strikes anyway.
+/// How long a fault waits for its trigger before it strikes anyway.
 const TRIGGER_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) const MACHINES_MAX: usize = 10;
 
-/// No fault adds a node to so many machines.
+/// No fault adds a node once the cluster has this many machines.
 const JOINING_MACHINES_MAX: usize = 7;
 
-/// Steady mishaps are extended by this much at a time.
+/// Steady failpoints are extended by this much at a time.
 const STEADY_STEP_MS: u64 = 500;
 
 /// How long a clone runs.
@@ -29,7 +30,7 @@ const CLONE_MS: u64 = 5_000;
 
 const DAY_MS: u64 = 24 * HOUR_MS.unsigned_abs();
 
-/// Clocks stay within the drift that leases allow.
+/// The largest drift of a clock, which is within the bound that leases allow.
 const DRIFT_PPM: i64 = 90_000;
 
 /// The time that a rolling restart gives each machine to stop and to start.
@@ -43,13 +44,14 @@ struct Strike {
     duration_ms: u64,
 }
 
-/// Returns when the fault has ended.
+/// Injects a planned fault, and returns when the fault has ended.
 pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
     let moment = await_moment(&world, planned).await;
     strike(world, planned, moment).await;
 }
 
-/// Waits until a fault is due. Returns its random numbers, and the machine that has triggered it.
+/// Waits until a fault is due. Returns the fault's random generator, and the machine that triggered
+/// the fault, if any.
 pub(super) async fn await_moment(world: &World, planned: PlannedFault) -> (Random, Option<usize>) {
     let PlannedFault { at_ms, trigger, seed, .. } = planned;
     let (mut random, mut wanted) = (Random::new(seed), None);
@@ -81,7 +83,8 @@ pub(super) async fn strike(
         Some(number) => machines.iter().find(|it| it.number == number).cloned(),
         None => Some(Rc::clone(&machines[random.index(machines.len())])),
     };
-    // A router has no disk, and takes most requests, so it would get most of the faults that they trigger.
+    // Some faults do not apply to a router, which has no disk. The router also takes most requests,
+    // so it would otherwise get most of the faults that requests trigger.
     let suits_router = !matches!(
         fault,
         Fault::CrashInWrite
@@ -203,7 +206,8 @@ impl Strike {
         }
     }
 
-    /// The numbers that other machines may have. Those of the same cluster come first.
+    /// Returns all machine numbers that may be in use, except this machine's. The numbers in the
+    /// same cluster come first.
     fn others(&self) -> Vec<usize> {
         let setup = &self.world.setup;
         let end = setup.regions.map_or(MACHINES_MAX, |it| it.count * REGION_MACHINES);
@@ -216,7 +220,7 @@ impl Strike {
     fn note(&self) {
         let until_ms = self.world.record.now_ms() + self.duration_ms;
         self.world.faults_until_ms.update(|it| it.max(until_ms));
-        // These are counted once they have met data or a write.
+        // These faults are counted later, and only if they hit data or a write.
         if !matches!(
             self.fault,
             Fault::DamagedLog | Fault::DamagedStore | Fault::CrashInWrite | Fault::PowerLossInWrite
@@ -233,14 +237,16 @@ impl Strike {
         sleep_ms(self.duration_ms).await;
     }
 
-    /// Lasts, and notes that requests may be held back until `tail_ms` after that.
+    /// Waits for the fault's duration, and records that requests may be delayed until `tail_ms`
+    /// after it ends.
     async fn delay(&self, tail_ms: u64) {
         let until_ms = self.world.record.now_ms() + self.duration_ms + tail_ms;
         self.world.delayed_until_ms.update(|it| it.max(until_ms));
         self.last().await;
     }
 
-    /// Whether the machine runs a node that the cluster can do without.
+    /// Returns whether the machine runs a node and the cluster has formed, so that the cluster can
+    /// do without that node.
     fn has_formed(&self) -> bool {
         self.machine.node().is_some() && self.world.has_formed()
     }
@@ -257,14 +263,15 @@ impl Strike {
         }
     }
 
-    /// Sets `copies` to one of these numbers for a while.
+    /// Sets `copies` to one of `counts` for the duration of the fault.
     async fn change_copies(&mut self, counts: [u64; 2]) {
         settings::set(&self.world, "copies", self.random.pick(&counts)).await;
         self.last().await;
         settings::set(&self.world, "copies", FOUNDERS as u64).await;
     }
 
-    /// Kills a node, which stays away, and changes `copies` before the control plane takes that node for dead.
+    /// Kills a node and keeps it down. Then changes `copies` before the control plane declares that
+    /// node dead.
     async fn change_copies_after_kill(&mut self) {
         if self.machine.end(Ending::Kill, 0, Sequel::StayAway) {
             self.keep_away();
@@ -287,7 +294,7 @@ impl Strike {
         }
     }
 
-    /// Has the machine return only when the others have served without it.
+    /// Keeps the machine down until the other machines have served requests without it.
     fn keep_away(&self) {
         let machine = Rc::clone(&self.machine);
         let (unsound, end) =
@@ -318,8 +325,9 @@ impl Strike {
         self.cut(&ways.collect::<Vec<_>>()).await;
     }
 
-    /// Keeps inner calls failing. Clients that fall behind their plan would do the rest of their work in peace, so the
-    /// mishaps follow them for a while.
+    /// Keeps steady failpoints active for the fault's duration. They continue for a limited time
+    /// while clients are behind their plan, because those clients would otherwise finish their work
+    /// without any failures.
     async fn keep_up_mishaps(&mut self) {
         let (world, now_ms) = (Rc::clone(&self.world), self.world.record.now_ms());
         let is_harsh = matches!(world.setup.theme, Theme::Errors | Theme::Regions);
@@ -362,7 +370,8 @@ impl Strike {
         }
     }
 
-    /// Two days are enough for tokens and streams to expire, and forty for backups.
+    /// Skips two or forty days. Two days are enough for tokens and streams to expire, and forty for
+    /// backups.
     fn pass_days(&mut self) {
         let (world, skipped_ms) = (&self.world, DAY_MS * self.random.pick(&[2, 40]));
         if self.random.below(2) == 0 {
@@ -396,7 +405,8 @@ impl Strike {
         if impairment == Impairment::Pause {
             machine.paused_until.set(Instant::now() + Duration::from_hours(1));
         }
-        // Until the impairment ends, nobody can know when a request that it holds back takes effect.
+        // A request that the impairment delays may take effect at any time until the impairment
+        // ends, and that end is not known yet.
         let delayed_until_ms = world.delayed_until_ms.replace(u64::MAX / 2);
         self.note();
         let end = Box::new(move || {
@@ -442,7 +452,7 @@ impl Strike {
             let allowed = self.random.below(operations) | self.random.below(2);
             machine.disk.borrow().crash_after(allowed);
             self.note();
-            // An idle node writes nothing.
+            // Wait only a limited time for the crash point, because an idle node writes nothing.
             sleep_ms(500).await;
             let waits = machine.order.get().is_some_and(|it| it.awaits_write);
             self.world.record.add(self.fault.name(), (!waits).into());
@@ -461,7 +471,8 @@ impl Strike {
         self.end(Ending::Kill, Sequel::RestoreDisk).await;
     }
 
-    /// The machine leaves when another has fallen behind, so that those which remain differ.
+    /// Lets another machine fall behind, and then takes this machine down, so that the remaining
+    /// machines have different data.
     async fn go_away(&mut self, others: &[usize]) {
         let lagging = self.random.pick(&others[..self.world.machine_count() - 1]);
         let ways: Vec<_> =
@@ -484,7 +495,7 @@ impl Strike {
         }
     }
 
-    /// Cuts the way to one other machine, or loses only its large packets.
+    /// Cuts the link to one other machine, or drops only the large packets on that link.
     async fn break_link(&mut self, others: &[usize]) {
         let number = self.machine.number;
         let other = self.random.pick(&others[..self.world.machine_count() - 1]);
@@ -496,7 +507,7 @@ impl Strike {
         self.world.network.narrow([number, other], false);
     }
 
-    /// Resets about half of the machine's connections, or has them carry nothing.
+    /// Resets about half of the machine's connections, or makes them silently stop delivering data.
     fn break_connections(&mut self) {
         let (network, number) = (&self.world.network, self.machine.number);
         if self.random.below(3) > 0 {
@@ -520,14 +531,16 @@ impl Strike {
         self.machine.may_stop.set(true);
         self.machine.may_be_damaged.set(true);
         self.last().await;
-        // The power loss shows what the restarted process has wrongly taken for durable.
+        // A power loss reveals any data that the restarted process has wrongly assumed to be
+        // durable.
         if self.random.below(2) == 0 {
             sleep_ms(self.random.between(0, 600)).await;
             self.machine.end(Ending::PowerLoss, 50, Sequel::Restart);
         }
     }
 
-    /// Leaves less than the reserve free, less than half of it, or nothing.
+    /// Fills the disk until its free space is less than the reserve, less than half of the reserve,
+    /// or zero.
     async fn fill_disk(&mut self) {
         let (machine, disk) = (&self.machine, self.machine.disk.borrow().clone());
         disk.set_capacity(None);
@@ -541,7 +554,7 @@ impl Strike {
         disk.set_capacity(None);
     }
 
-    /// Drains a node, which may be lost first.
+    /// Drains a node. For `LostNode`, first switches the node off permanently.
     fn remove(&self) {
         let (world, machine) = (&self.world, &self.machine);
         let is_first = world.drains.get() == 0 && world.machines().len() == world.machine_count();

@@ -1,11 +1,13 @@
 //! TCP in virtual time.
 //!
-//! A connection delivers its bytes in order, after a delay. While the way from its dialer to its acceptor is cut,
-//! it delivers nothing in either direction, and it breaks once the dialer's user timeout has passed. Nodes send on
-//! the connections that they dial, so a cut in one direction is a one-way network partition.
+//! A connection delivers its bytes in order, after a delay. Its *dialer* is the end that connected,
+//! and its *acceptor* is the other end. While the route from dialer to acceptor is cut, the
+//! connection delivers nothing in either direction, and it breaks once the dialer's user timeout
+//! has passed. Nodes send on the connections that they dial, so a cut in one direction is a one-way
+//! network partition.
 //!
-//! One direction of a connection can also be blocked for good: without any error, as by a proxy that has stopped
-//! forwarding, or behind a packet that is too large for its way.
+//! One direction of a connection can also be blocked permanently, without any error. This models a
+//! proxy that has stopped forwarding, or a packet that is too large for its route.
 
 use super::record::Record;
 use crate::random::Random;
@@ -28,16 +30,17 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 pub(super) const API_PORT: u16 = 8000;
 pub(super) const PEER_PORT: u16 = 7000;
 
-/// A DNS name with the addresses of all machines that have power and have ever opened the port.
+/// A DNS name that resolves to all machines that have power and have ever opened the requested
+/// port.
 pub(super) const SERVICE_NAME: &str = "nodes";
 
-/// Stands for the machine of the clients, which no fault cuts off.
+/// The machine number of the clients. No fault cuts this machine off.
 pub(super) const CLIENT_MACHINE: usize = 255;
 
-/// The bytes that may be on their way, or unread, in one direction.
+/// The maximum number of bytes that may be in flight or unread in one direction.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// The longest packet that passes a narrow way.
+/// The longest packet that gets through a route that loses large packets.
 const NARROW_BYTES_MAX: usize = 1_400;
 
 /// The machines, their ports and their connections.
@@ -49,7 +52,7 @@ pub(super) struct Network {
     addresses: RefCell<BTreeMap<usize, IpAddr>>,
     ports: RefCell<BTreeMap<(usize, u16), Weak<Backlog>>>,
     connections: RefCell<Vec<Weak<Connection>>>,
-    /// How many faults cut the way from a dialer to an acceptor.
+    /// The number of active faults that cut each route from a dialer to an acceptor.
     cuts: RefCell<BTreeMap<(usize, usize), u32>>,
     /// When a cut last began or ended.
     last_cut_ms: Cell<u64>,
@@ -66,29 +69,29 @@ struct Backlog {
 }
 
 struct Connection {
-    /// The dialer's machine, and the acceptor's. All pairs here have this order.
+    /// The dialer's machine and the acceptor's machine. All pairs in this struct have this order.
     machines: [usize; 2],
     addresses: [SocketAddr; 2],
     user_timeout: Option<Duration>,
-    /// What each end has sent.
+    /// The data that each end has sent.
     pipes: [RefCell<Pipe>; 2],
     is_cut: Cell<bool>,
-    /// A machine has lost power, so the connection stays cut.
+    /// Whether one of the machines has lost power, so that the connection stays cut.
     is_dead: Cell<bool>,
     /// Whether each end gets an error.
     is_reset: [Cell<bool>; 2],
-    /// Since when the dialer's data has not got through.
+    /// The time since which the dialer's data has not been getting through.
     stalled_since: Cell<Option<Instant>>,
 }
 
 #[derive(Default)]
 struct Pipe {
-    /// Packets with the times of their arrival. An empty one ends the stream.
+    /// The packets, each with its arrival time. An empty packet ends the stream.
     packets: VecDeque<(Instant, BytesMut)>,
     bytes: usize,
     has_ended: bool,
     is_reader_gone: bool,
-    /// Nothing more arrives.
+    /// Whether the pipe has permanently stopped delivering packets.
     is_blocked: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -103,7 +106,7 @@ struct End {
     timer: Pin<Box<Sleep>>,
 }
 
-/// The name under which the other machines find one, whatever its address.
+/// Returns the host name of a machine. The name stays the same when the machine's address changes.
 pub(super) fn host_name(machine: usize) -> String {
     format!("machine{machine}")
 }
@@ -130,7 +133,7 @@ impl Network {
         self.addresses.borrow_mut().insert(machine, address);
     }
 
-    /// The machine's connections fall silent: their other ends hear of no close.
+    /// Switches a machine off. Its connections go silent, and their other ends see no close.
     pub(super) fn power_off(&self, machine: usize) {
         self.addresses.borrow_mut().remove(&machine);
         for connection in self.open().into_iter().filter(|it| it.machines.contains(&machine)) {
@@ -139,7 +142,7 @@ impl Network {
         }
     }
 
-    /// Cuts the ways from dialers to acceptors, or takes such cuts back.
+    /// Cuts the given routes from dialers to acceptors, or undoes such a cut if `is_cut` is false.
     pub(super) fn cut(&self, ways: &[(usize, usize)], is_cut: bool) {
         self.last_cut_ms.set(self.record.now_ms());
         for way in ways {
@@ -162,8 +165,8 @@ impl Network {
         }
     }
 
-    /// Has the open connections between nodes and routers that pass a test carry nothing from now on, without an error.
-    /// The test gets the dialer's machine and the acceptor's.
+    /// Makes the open peer connections that satisfy `test` stop delivering data, permanently and
+    /// without an error. `test` gets the dialer's machine and the acceptor's machine.
     pub(super) fn block(&self, mut test: impl FnMut([usize; 2]) -> bool) {
         let between_nodes =
             self.open().into_iter().filter(|it| it.addresses[1].port() == PEER_PORT);
@@ -173,7 +176,7 @@ impl Network {
         }
     }
 
-    /// Loses the large packets between two machines, or takes that back.
+    /// Starts or stops dropping the large packets between two machines.
     pub(super) fn narrow(&self, pair: [usize; 2], is_narrow: bool) {
         let mut narrow = self.narrow.borrow_mut();
         if is_narrow {
@@ -208,7 +211,8 @@ impl Network {
         Ok(Box::new(Port { address, backlog }))
     }
 
-    /// The addresses of [`SERVICE_NAME`], or that of a machine which has power.
+    /// Resolves [`SERVICE_NAME`] or a machine's host name. Only machines that have power are
+    /// returned.
     pub(super) fn resolve(&self, address: &str) -> Vec<SocketAddr> {
         let (addresses, ports) = (self.addresses.borrow(), self.ports.borrow());
         let Some((host, Ok(port))) = address.rsplit_once(':').map(|it| (it.0, it.1.parse())) else {
@@ -221,7 +225,7 @@ impl Network {
         addresses.iter().filter(|it| is_meant(*it.0)).map(|(_, &ip)| (ip, port).into()).collect()
     }
 
-    /// Never returns if the machine cannot be reached.
+    /// Connects to `address`. Never returns if the target machine cannot be reached.
     pub(super) async fn connect(
         self: Rc<Self>,
         from: usize,
@@ -266,7 +270,7 @@ impl Network {
         Ok(Box::new(dialer))
     }
 
-    /// Whether any way has been cut after a virtual time.
+    /// Returns whether any route has been cut at any time after the virtual time `at_ms`.
     pub(super) fn was_cut_after(&self, at_ms: u64) -> bool {
         self.last_cut_ms.get() > at_ms || self.cuts.borrow().values().any(|&count| count > 0)
     }
@@ -281,7 +285,8 @@ impl Network {
         connections.iter().filter_map(Weak::upgrade).collect()
     }
 
-    /// One packet in a thousand is lost, and arrives when it is sent again.
+    /// Draws the delay of a packet. One packet in a thousand gets a long delay, as if it were lost
+    /// and retransmitted.
     fn delay(&self) -> Duration {
         let mut random = self.random.borrow_mut();
         let most = if random.below(1_000) == 0 { 200 } else { self.delay_max_ms };
@@ -425,7 +430,8 @@ impl AsyncWrite for End {
             return Poll::Ready(Ok(0));
         }
         let mut packet = BytesMut::from(&bytes[..count]);
-        // HTTP has no checksum, and its answers carry the real date.
+        // Corrupt and hash only peer traffic. HTTP has no checksum, and its responses contain the
+        // real date, which differs between runs.
         if connection.addresses[1].port() == PEER_PORT {
             network.record.absorb(&packet);
             if network.corruptions.get() > 0 && network.random.borrow_mut().below(4) == 0 {

@@ -1,4 +1,5 @@
-//! What an operator does with `ringleader init`, `drain`, `recover` and `backup`, and on the advice of the health report.
+//! The simulated operator, who runs `ringleader init`, `drain`, `recover` and `backup`, and follows
+//! the advice of the health report.
 
 use super::connection::{Connections, NO_ANSWER};
 use super::exemptions::Exemption;
@@ -22,7 +23,7 @@ const INIT_SECONDS: u64 = 2;
 /// How often the operator reads the health report after a disaster.
 const HEALTH_INTERVAL_MS: u64 = 30_000;
 
-/// Runs `init` until it succeeds, and once more later, which must change nothing.
+/// Runs `init` until it succeeds. Later runs it once more, which must change nothing.
 pub(super) async fn init(world: Rc<World>) {
     let laptop = Rc::new(Machine::new(&world.setup, MACHINES_MAX, Role::Router, 0));
     let run = async || {
@@ -42,7 +43,7 @@ pub(super) async fn init(world: Rc<World>) {
     run().await;
 }
 
-/// How `ringleader backup` has ended.
+/// The result and output of `ringleader backup`.
 pub(super) struct Printed {
     pub(super) is_done: bool,
     pub(super) text: String,
@@ -54,7 +55,7 @@ pub(super) struct Printed {
 struct Terminal {
     world: Rc<World>,
     cluster: Option<String>,
-    /// What the name of each restored table begins with.
+    /// The prefix for the name of each restored table.
     prefix: String,
     text: RefCell<String>,
     requests: Cell<usize>,
@@ -76,7 +77,8 @@ impl Console for Terminal {
             let reply = connections.http(machine, (&method, &path), &[], b"").await;
             let (status, body) = reply.map_or((503, Value::Null), |it| (it.status, it.body));
             is_in_doubt.update(|it| it || status != 200);
-            // The operator would run the command again.
+            // Report an unknown outcome as 503, so that the request is retried. A real operator
+            // would run the command again.
             (if matches!(status, NO_ANSWER | 500) { 503 } else { status }, body)
         })
     }
@@ -87,8 +89,8 @@ impl Console for Terminal {
     }
 }
 
-/// Runs `ringleader backup` with these words on a copy of the archive as it is now. A table that it restores gets a name
-/// that begins with `prefix`.
+/// Runs `ringleader backup` with the arguments `words`, on a copy of the current archive. Each
+/// restored table gets a name that begins with `prefix`.
 pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Printed {
     let (archive, mut words) = (world.objects.frozen(), words.to_owned());
     let key = encryption::key_path(world.setup.keys.at(0, u64::MAX));
@@ -119,7 +121,8 @@ pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Prin
     Printed { is_done: matches!(result, Some(Ok(()))), text, is_in_doubt }
 }
 
-/// Runs a recovery from the loss of these machines to its end. Returns whether one was needed.
+/// Runs a recovery from the loss of the machines in `lost`, and waits for it to finish. Returns
+/// whether a recovery was needed.
 pub(super) async fn recover(
     world: &Rc<World>,
     lost: &[Rc<Machine>],
@@ -152,8 +155,9 @@ pub(super) async fn recover(
     }
 }
 
-/// The node that a refusal of a recovery asks for, if no machine has that id any more. Its machine has joined as a new node, so
-/// the operator names the old id as lost, as the refusal says.
+/// Returns the node that a refused recovery names as not answering, if no machine still has that
+/// id. The node's machine has then rejoined as a new node, so the operator lists the old id as
+/// lost, as the refusal advises.
 fn replaced_node(world: &World, refusal: &serde_json::Value) -> Option<u64> {
     let (id, _) =
         refusal["reason"].as_str()?.strip_prefix("node ")?.split_once(" does not answer")?;
@@ -161,7 +165,8 @@ fn replaced_node(world: &World, refusal: &serde_json::Value) -> Option<u64> {
     world.nodes().iter().all(|it| it.id.get().is_some_and(|own| own.0 != id)).then_some(id)
 }
 
-/// Follows the advice of the health report about a table whose deletion a rollback has partly undone. Never returns.
+/// Watches the health report for a table whose deletion a rollback has partly undone, and repeats
+/// the deletion as the report advises. Never returns.
 pub(super) async fn repeat_lost_deletions(world: Rc<World>) {
     let mut client = Connections::new(&world, "operator".to_owned());
     loop {
@@ -195,7 +200,7 @@ pub(super) fn replace(world: &Rc<World>, machine: &Rc<Machine>) {
     tokio::task::spawn_local(drain(Rc::clone(world), Rc::clone(machine)));
 }
 
-/// Waits until the node is removed, and switches its machine off.
+/// Drains a node, waits until it is removed, and switches its machine off.
 async fn drain(world: Rc<World>, machine: Rc<Machine>) {
     let mut connections = Connections::new(&world, "operator".to_owned());
     let mut random = Random::fork(world.setup.seed, 5);

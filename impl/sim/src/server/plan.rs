@@ -1,8 +1,9 @@
-//! What a seed decides before its run: the cluster, the operations and the faults.
+//! The plan of a run: the cluster, the operations and the faults. The whole plan is drawn from the
+//! seed before the run begins.
 //!
-//! Each seed switches most kinds of operations and faults off, so that the others occur densely (swarm testing,
-//! Groce et al. 2012). Names and keys are few and limits are tiny, so that short runs reach splits, flushes, trims
-//! and evictions.
+//! Each seed switches most kinds of operations and faults off, so that the remaining kinds occur
+//! often (swarm testing, Groce et al. 2012). There are few names and keys, and limits are tiny, so
+//! that short runs reach splits, flushes, trims and evictions.
 
 mod backups;
 mod faults;
@@ -25,23 +26,26 @@ use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The nodes that the configuration lists. All others join.
+/// The number of nodes that the configuration lists as initial members. All other nodes join later.
 pub(super) const FOUNDERS: usize = 3;
 pub(super) const CLIENTS: usize = 5;
 
-/// The cluster has formed and has its first tables by this time, in milliseconds.
+/// The time of the first operation, in milliseconds. By then the cluster has formed and has its
+/// first tables.
 const FIRST_OPERATION_MS: u64 = 1_200;
 
 /// The mean time between two operations.
 const OPERATION_GAP_MS: u64 = 40;
 
-/// Independent choices seldom switch many features on at once, so one seed in so many does that.
+/// One seed in this many is *crowded*, which means that it enables many features at once.
+/// Independent random choices would seldom do that.
 const CROWDED_ONE_IN: u64 = 8;
 
-/// The gap in such a run, which lasts long enough for the control plane to spread the leaders over all nodes.
+/// The mean time between two operations in a crowded run. It makes the run long enough for the
+/// control plane to spread the leaders over all nodes.
 const CROWDED_OPERATION_GAP_MS: u64 = 120;
 
-/// The events at which periods of mishaps may begin.
+/// The events that may trigger a failpoint period.
 const MISHAP_TRIGGERS: [&str; 6] = [
     "request: BatchWriteItem",
     "request: DeleteTable",
@@ -51,7 +55,7 @@ const MISHAP_TRIGGERS: [&str; 6] = [
     "request: PUT /kv/{table}",
 ];
 
-/// Which features the seeds choose from.
+/// The set of features that the seeds choose from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 #[non_exhaustive]
 pub enum Preset {
@@ -68,7 +72,7 @@ pub enum Preset {
     Regions,
 }
 
-/// A run: its settings, operations and faults.
+/// The plan of a run: its settings, operations and faults.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(super) setup: Setup,
@@ -76,7 +80,7 @@ pub struct Plan {
     pub(super) faults: Vec<PlannedFault>,
 }
 
-/// The cluster and its data.
+/// The settings of a run's cluster and of its data.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(super) struct Setup {
@@ -84,24 +88,25 @@ pub(super) struct Setup {
     /// Whether a script runs in place of a plan. A script sets the clocks itself, and judges the times.
     pub(super) is_scripted: bool,
     pub(super) theme: Theme,
-    /// A wrong time or days that pass, beside the first theme.
+    /// The fault of the second workload profile, if the run has one. It is either a wrong time or a
+    /// jump of days.
     pub(super) second_theme: Option<Fault>,
-    /// Whether a fault sets a clock.
+    /// Whether a fault steps a clock.
     pub(super) has_clock_step: bool,
     pub(super) regions: Option<Regions>,
-    /// The number of the cluster's first machine. Lower ones belong to other regions.
+    /// The number of the cluster's first machine. Lower numbers belong to other regions.
     pub(super) first_machine: usize,
     /// Whether the run has transactions, splits, streams, schema changes and frequent faults together.
     pub(super) is_crowded: bool,
-    /// Whether such a run sends all requests and faults to the router. The nodes then keep their stale caches, and
-    /// finish what the router has begun.
+    /// Whether a crowded run directs all requests and faults at the router. The nodes then keep
+    /// their stale caches, and have to finish the work that the router has begun.
     pub(super) spares_nodes: bool,
     /// Whether `ringleader init` founds the cluster. The founders then wait to join, and have no list of replicas.
     pub(super) is_initialized: bool,
-    /// The nodes that join at the start.
+    /// The number of nodes that join at the start.
     pub(super) joiners: usize,
     pub(super) has_router: bool,
-    /// Whether the last founder keeps only a log of the home groups.
+    /// Whether the last founder is only a log replica of the home groups.
     pub(super) has_log_replica: bool,
     pub(super) has_zones: bool,
     pub(super) home_groups: u32,
@@ -109,7 +114,7 @@ pub(super) struct Setup {
     pub(super) admission: Option<&'static str>,
     pub(super) index_lag_ms: u64,
     pub(super) split_bytes: u64,
-    /// The bytes of the router's cache and its TTL in seconds, if it has one.
+    /// The size of the router's cache in bytes and its TTL in seconds, if the router has a cache.
     pub(super) cache: Option<(u64, u64)>,
     /// Whether the clients of items pause while a table is being replaced.
     pub(super) avoids_replaced_tables: bool,
@@ -118,41 +123,48 @@ pub(super) struct Setup {
     pub(super) frontend_threads: usize,
     pub(super) exact_count_items: u64,
     pub(super) limits: BTreeMap<Limit, usize>,
-    /// The longest usual delay of the network, and of the disk.
+    /// The longest delay of the network in the absence of faults. `disk_ms` is the same for the
+    /// disk.
     pub(super) network_ms: u64,
     pub(super) disk_ms: u64,
-    /// From when on every name lookup is slow, and how long it then takes.
+    /// The time from which every name lookup is slow, and how long a lookup then takes.
     pub(super) slow_lookups: Option<(u64, u64)>,
     /// How far a clock may be from the true time at the start.
     pub(super) skew_ms: u64,
-    /// The bound of a journal, if the cluster has an archive.
+    /// The maximum size of a journal, if the cluster has an archive.
     pub(super) backlog_bytes: Option<u64>,
-    /// Whether a client restores all tables as after a disaster. Each table then has point-in-time recovery.
+    /// Whether a client runs a drill, which restores all tables as after a disaster. Each table
+    /// then has point-in-time recovery.
     pub(super) has_drill: bool,
     pub(super) keys: Keys,
-    /// The users that are given a right and lose it again. If there are any, all requests are signed.
+    /// The number of users that are granted a right and later lose it. If there are any, all
+    /// requests are signed.
     pub(super) users: usize,
-    /// The only machine that may lose its data or have its clock set, unless the theme says otherwise.
+    /// The only machine that may lose its data or have its clock stepped, unless the workload
+    /// profile says otherwise.
     pub(super) fragile: usize,
-    /// The old copy of its disk is taken in its first start, after it has written in so many turns.
+    /// If set, the fragile machine's disk is copied during its first start, after this many turns
+    /// in which it wrote. The copy later serves as its old disk.
     pub(super) copied_at_start: Option<u64>,
     /// The directory of the real file system into which the nodes write their full flight recordings.
     pub(super) flight_dir: Option<PathBuf>,
-    /// The global indexes that every table has beside the one which comes and goes.
+    /// The number of global indexes that every table has, in addition to the index that the
+    /// workload creates and deletes.
     pub(super) extra_indexes: usize,
     pub(super) tables: usize,
     pub(super) kv_tables: usize,
-    /// The partition keys of a table.
+    /// The number of partition keys in a table.
     pub(super) partition_keys: u64,
     pub(super) padding_bytes: usize,
-    /// In how many percent of the cases a new table has a global index, a stream and a time to live.
+    /// The probabilities, in percent, that a new table has a global index, a stream and a time to
+    /// live.
     pub(super) features_percent: [u64; 3],
-    /// How many percent of the items have a time to live.
+    /// The percentage of items that have a time to live.
     pub(super) expiring_percent: u64,
-    /// How many percent of the requests use the native protocol.
+    /// The percentage of requests that use the native protocol.
     pub(super) native_percent: u64,
-    /// The machine that clients prefer, and how many percent of the requests go to a random one instead. A node
-    /// that gets few requests has stale caches.
+    /// The machine that clients prefer. `roaming_percent` of the requests go to a random machine
+    /// instead. A node that gets few requests has stale caches.
     pub(super) favorite: usize,
     pub(super) roaming_percent: u64,
 }
@@ -199,19 +211,21 @@ pub(super) enum Change {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlannedOperation {
-    /// It begins at this time, or when its client's previous one has ended.
+    /// The time at which the operation begins, unless its client's previous operation is still
+    /// running then.
     pub(super) at_ms: u64,
     pub(super) client: usize,
     pub(super) kind: Kind,
-    /// Decides its keys and options.
+    /// The seed from which the operation draws its keys and options.
     pub(super) seed: u64,
 }
 
 impl Plan {
-    /// The plan of a seed, with so many operations.
+    /// Draws the plan for a seed, with the given number of operations.
     #[must_use]
     pub fn of_seed(seed: u64, operations: u32, preset: Preset) -> Self {
-        // A script takes only the cluster of a plan without operations, and does not expect keys.
+        // A scripted test asks for a plan without operations. It uses only the plan's cluster, and
+        // does not expect keys.
         let is_scripted = operations == 0;
         let is_ordinary = preset == Preset::All && !is_scripted;
         let theme = if is_ordinary { Theme::of_seed(seed) } else { Theme::Plain };
@@ -241,7 +255,8 @@ impl Plan {
         };
         let mishaps = plan_mishaps(&setup, &MISHAP_TRIGGERS, end_ms);
         if is_ordinary && !mishaps.is_empty() && setup.tables > 0 && theme != Theme::Errors {
-            // Each kind of request has its own ways to fail, and those of several parts have the most.
+            // Add more kinds of request. Each kind has its own ways to fail, and requests with
+            // several parts have the most.
             kinds.extend([
                 Kind::Write,
                 Kind::Write,
@@ -332,14 +347,16 @@ impl Plan {
         }));
     }
 
-    /// The same plan with encryption at rest: from the start, after a conversion, or with a rotation of the key.
+    /// Returns the same plan with encryption at rest: from the start, after a conversion, or with a
+    /// rotation of the key.
     #[must_use]
     pub fn encrypted(self) -> Self {
         self.with_keys(true)
     }
 
-    /// The same plan with nodes that write their full flight recordings into an existing directory, and without the
-    /// faults that take durable writes back, which no proof of Raft covers. A plan of several clusters has no such form.
+    /// Returns the same plan with nodes that write their full flight recordings into an existing
+    /// directory. Removes the faults that undo durable writes, because no proof of Raft covers
+    /// them. Returns `None` for a plan with several clusters.
     #[doc(hidden)]
     #[must_use]
     pub fn recorded(mut self, directory: PathBuf) -> Option<Self> {
@@ -355,13 +372,13 @@ impl Plan {
         self
     }
 
-    /// How many operations it has.
+    /// Returns the number of operations in the plan.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.operations.len()
     }
 
-    /// The settings, and a line for each fault.
+    /// Returns a description of the settings, followed by a line for each fault.
     #[doc(hidden)]
     #[must_use]
     pub fn summary(&self) -> String {
@@ -369,7 +386,7 @@ impl Plan {
         format!("{:?} {themes}\n{}", self.setup, self.faults().join("\n"))
     }
 
-    /// A line for each operation.
+    /// Returns a line of text for each operation.
     #[must_use]
     pub fn operation_lines(&self) -> Vec<String> {
         let line = |it: &PlannedOperation| {
@@ -378,7 +395,7 @@ impl Plan {
         self.operations.iter().map(line).collect()
     }
 
-    /// A line for each fault.
+    /// Returns a line of text for each fault.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let line = |it: &PlannedFault| {
@@ -390,7 +407,8 @@ impl Plan {
     }
 }
 
-/// Each of these with a chance of one in `one_in`, and at least one. Some are there several times.
+/// Chooses a random, nonempty selection from `all`. Each element has a chance of 1 in `one_in`.
+/// Some elements are included several times, which gives them more weight.
 fn some_of<T: Copy>(random: &mut Random, all: &[T], one_in: u64) -> Vec<T> {
     let mut chosen = vec![random.pick(all)];
     for &one in all {
@@ -436,7 +454,7 @@ fn plan_operations(
 ) -> Vec<PlannedOperation> {
     let mut at_ms = FIRST_OPERATION_MS;
     let plan = |_| {
-        // Half of the operations race with the one before.
+        // Half of the operations race with the previous operation.
         let races = random.below(2) == 0;
         at_ms = if races {
             at_ms + random.below(8)
@@ -478,64 +496,70 @@ impl Setup {
         self.backlog_bytes.is_some()
     }
 
-    /// The clients of items, then one for each table, and then those of backups.
+    /// Returns the number of clients. The clients of items come first, then one client for each
+    /// table, and then the clients of backups.
     pub(super) fn clients(&self) -> usize {
         let of_backups = if self.has_archive() { backups::BACKUP_CLIENTS } else { 0 };
         CLIENTS + self.tables + self.kv_tables + of_backups
     }
 
-    /// The name of the cluster's region, in a run with several.
+    /// Returns the name of the cluster's region, if the run has several regions.
     pub(super) fn region_name(&self) -> Option<&'static str> {
         self.regions.map(|_| REGION_NAMES[self.first_machine / REGION_MACHINES])
     }
 
-    /// The machine of the router, if there is one.
+    /// Returns the machine number that the router has, if there is a router.
     pub(super) fn router(&self) -> usize {
         FOUNDERS + self.joiners
     }
 
-    /// No hit is older than this, even by a slow clock.
+    /// Returns the maximum age of a cache hit, allowing for a slow clock.
     pub(super) fn cache_age_max_ms(&self) -> u64 {
         self.cache.map_or(u64::MAX, |(_, seconds)| seconds * 1_150)
     }
 
-    /// Has `init` found some clusters. Such a cluster has no log replica.
+    /// Decides whether `init` founds the cluster. A cluster with a log replica is never founded
+    /// that way.
     fn choose_founding(&mut self) {
         self.is_initialized = !self.has_log_replica && Random::fork(self.seed, 61).below(5) == 0;
     }
 
-    /// Has the nodes of most clusters exchange their lists in short pages.
+    /// Chooses the page size in which nodes exchange their lists. Most clusters get short pages.
     fn choose_pages(&mut self) {
         let entries = Random::fork(self.seed, 108).pick(&[2, 3, 8, usize::MAX]);
         self.limits.insert(Limit::Page, entries);
     }
 
-    /// Makes the name server of some clusters slow for good, once they have formed.
+    /// Makes the name server of some clusters permanently slow, once they have formed.
     fn choose_lookups(&mut self) {
         let random = &mut Random::fork(self.seed, 107);
         self.slow_lookups =
             (random.below(4) == 0).then(|| (FIRST_OPERATION_MS, random.pick(&[600, 600, 1_200])));
     }
 
-    /// Gives some runs a cache, sessions, or both. Both would refresh the maps that a run spares its nodes for.
+    /// Gives some runs a cache, sessions, or both. A run with `spares_nodes` gets neither, because
+    /// either would refresh the stale maps that such a run relies on.
     fn choose_guarantees(&mut self) {
         let random = &mut Random::fork(self.seed, 60);
         let cache = (random.pick(&[8_000, 1 << 20, 1 << 20]), random.pick(&[1, 2, 60, 60]));
         if self.tables > 0 && !self.spares_nodes {
             self.cache = (self.has_router && random.below(4) > 0).then_some(cache);
-            // Any write that meets no table makes the cache forget the table.
+            // A write that finds no table makes the cache forget the table, so some runs avoid such
+            // writes.
             self.avoids_replaced_tables = self.cache.is_some() && random.below(3) > 0;
             self.has_sessions = random.below(5) < 2;
         }
     }
 
-    /// The largest cluster, behind a router, with tables that split and have streams.
+    /// Makes the run crowded: the largest cluster, behind a router, with tables that split and have
+    /// streams.
     fn crowd(&mut self) {
         (self.is_crowded, self.joiners, self.has_router) = (true, 2, true);
         (self.favorite, self.roaming_percent) = (FOUNDERS + self.joiners, 2);
         if Random::fork(self.seed, 20).below(2) == 0 {
             (self.spares_nodes, self.roaming_percent, self.admission) = (true, 0, None);
-            // A router without a map then takes all items of a transaction for those of one group.
+            // With one home group, a router without a map assumes that all items of a transaction
+            // are in the same group.
             self.home_groups = 1;
         }
         let [indexes, _, expiry] = self.features_percent;

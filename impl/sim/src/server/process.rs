@@ -1,6 +1,7 @@
 //! Runs one of the server's subcommands as a process of a machine.
 //!
-//! Each process has a `LocalSet` of its own. Not polling that set is a pause, and dropping it is a crash.
+//! Each process has its own `LocalSet`. A pause is simulated by not polling that set, and a crash
+//! by dropping it.
 
 use super::files::FileSystem;
 use super::machine::{Ending, Machine, Order};
@@ -26,19 +27,22 @@ use std::time::Duration;
 use tokio::task::{LocalSet, yield_now};
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// A process gets so many turns in a millisecond. Virtual time would stand still while it has work.
+/// The maximum number of turns that a process gets in one millisecond. Without a limit, virtual
+/// time would stand still as long as the process has work.
 const TURNS_MAX: u32 = 100;
 
-/// A process that uses all its turns for so many milliseconds in a row is spinning.
+/// A process that uses all its turns for this many consecutive milliseconds is reported as
+/// spinning.
 const BUSY_MS_MAX: u32 = 500;
 
-/// No run has nearly so much data. A server that fills its disk without end would otherwise use up all memory.
+/// The limit on the data on a disk, far above what any run needs. Without it, a server that keeps
+/// filling its disk would use up all memory.
 const DISK_BYTES_MAX: u64 = 1 << 30;
 
-/// An overloaded node refuses one in so many commands and reads.
+/// An overloaded node refuses one in this many commands and reads.
 const OVERLOAD_ONE_IN: u64 = 8;
 
-/// Work that waits for a hung disk looks this often whether the disk has returned.
+/// How often work that waits for a hung disk checks whether the disk has recovered.
 const HUNG_POLL_MS: u64 = 50;
 
 /// The operating system, as one process sees it.
@@ -49,7 +53,8 @@ struct Process {
     variables: RefCell<Vec<(TypeId, Rc<dyn Any>)>>,
 }
 
-/// The tasks of a process. They are dropped within their system, like everything else that they do.
+/// The tasks of a process. Like all their other code, their destructors run inside the process's
+/// simulated system.
 struct Tasks {
     system: Rc<Process>,
     main: Option<Command>,
@@ -65,7 +70,8 @@ impl Drop for Tasks {
     }
 }
 
-/// Runs a command until it ends, or until an order kills it. Then there is no result.
+/// Runs a command until it ends, and returns its result. Returns `None` if an order kills the
+/// process first.
 pub(super) async fn run(
     (world, machine): (&Rc<World>, &Rc<Machine>),
     configuration: String,
@@ -246,7 +252,8 @@ impl System for Process {
         self.world.mishaps.loses(self.machine.number, hint)
     }
 
-    /// Mostly returns a replica that a fault makes lag, if there is one. So a process also changes between replicas.
+    /// Usually returns the replica that a fault makes lag the most, if there is one. Sometimes
+    /// returns `None` anyway, so that a process also switches between replicas.
     fn stalest_replica(&self, group: GroupId) -> Option<NodeId> {
         let mut lagging = self.world.nodes();
         lagging

@@ -22,68 +22,77 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
 
-/// A leader proposes the same background work at most so often, with no pause between two attempts.
+/// The maximum number of times in a row that a leader may propose the same background work. A pause
+/// of `PAUSE_MS` between two attempts resets the count.
 const REPETITIONS_MAX: u32 = 12;
 const PAUSE_MS: u64 = 200;
 
-/// The steps of a task look alike, and one over the largest items takes a step for each item.
+/// The higher limit on repetitions for the steps of a task. The steps look alike, and a task over
+/// the largest items takes one step per item.
 const TASK_STEPS_MAX: u32 = 48;
 
 type Checked = Result<(), (&'static str, String)>;
 
-/// What was seen so far of all groups.
+/// Everything that has been observed about all Raft groups so far.
 pub(super) struct Raft {
     record: Rc<Record>,
     groups: BTreeMap<GroupId, Seen>,
-    /// When the last new entry was seen, and what it was.
+    /// The time, group and kind of the most recent new entry.
     pub(super) last_entry: (u64, GroupId, &'static str),
-    /// The term whose first message a leader has just sent, until the leases of the group are checked.
+    /// The group and term in which a leader has just sent its first message. It is cleared when the
+    /// group's leases are checked.
     pub(super) begun_term: Option<(GroupId, Term)>,
-    /// The transactions whose commit record a new entry deletes, and the signal that there are some.
+    /// The transactions whose commit records are deleted by new entries. `forgets` is notified when
+    /// one is added.
     pub(super) forgotten: Vec<TransactionId>,
     pub(super) forgets: Rc<Notify>,
-    /// The times of the transactions that a group has finished after it had seen a later time. A restore is most
-    /// likely to tear one of those.
+    /// The timestamps of the transactions that a group finished after it had already seen a later
+    /// timestamp. A restore is most likely to tear one of these transactions.
     pub(super) overtaken_ms: BTreeSet<u64>,
-    /// By the name of a restored or imported table, its last load and the group of that.
+    /// The last load operation of each restored or imported table, with its group, keyed by table
+    /// name.
     pub(super) loads: BTreeMap<String, (GroupId, Operation)>,
-    /// The machines that a recovery has given up. Their logs are not compared with the others.
+    /// The machines that a recovery has abandoned. Their logs are not compared with the other logs.
     pub(super) given_up: Vec<usize>,
     /// Whether violations are ignored, because a disaster has broken Raft's assumptions.
     pub(super) is_suspended: bool,
-    /// The groups that have kept their majority in that disaster. Their messages are checked all the same.
+    /// The groups that kept their majority in the current disaster. Their messages are still
+    /// checked.
     pub(super) spared: BTreeSet<GroupId>,
-    /// The times of the new entries, until they are checked.
+    /// The timestamps of new entries that have not been checked yet.
     pub(super) dated: Vec<Dated>,
-    /// The machine that has an old disk, and whether that lacks a vote or an entry that it has reported.
+    /// The machine that has an old disk, and whether that disk lacks a vote or an entry that the
+    /// machine had reported.
     pub(super) restored: Option<(usize, bool)>,
 }
 
 #[derive(Default)]
 struct Seen {
     leaders: BTreeMap<Term, usize>,
-    /// For each entry, the term of the one before it and the digest of its payload.
+    /// The term of the preceding entry and the digest of the payload, for each entry.
     entries: BTreeMap<(LogIndex, Term), (Term, u64)>,
     /// The name under which the latest entry at each index was counted.
     kinds: BTreeMap<LogIndex, &'static str>,
-    /// For each committed entry, its term and that of the replica at which it was first seen committed.
+    /// The term of each committed entry, and the current term of the replica at which the entry was
+    /// first seen committed.
     committed: BTreeMap<LogIndex, (Term, Term)>,
-    /// The latest time of a seal or a commit.
+    /// The latest timestamp of a seal or a commit.
     latest_ms: u64,
-    /// By machine.
+    /// The promises of each replica, keyed by machine.
     replicas: BTreeMap<usize, Promises>,
-    /// For each operation of background work, when it was last proposed and how often without a pause.
+    /// When each background operation was last proposed, and how many times in a row without a
+    /// pause.
     background: BTreeMap<String, (u64, u32)>,
-    /// By the leader's term and the follower.
+    /// The replication traffic to each follower, keyed by the leader's term and the follower.
     traffic: BTreeMap<(Term, PeerId), Traffic>,
 }
 
-/// What a replica has told others.
+/// The votes and acknowledgements that a replica has sent to its peers.
 struct Promises {
     peer: PeerId,
     votes: BTreeMap<Term, NodeId>,
     acknowledged: (Term, LogIndex),
-    /// How much of its committed log was checked.
+    /// The index up to which the replica's committed log has been checked.
     checked: LogIndex,
 }
 
@@ -114,12 +123,12 @@ impl Raft {
         }
     }
 
-    /// The latest term in which a leader of the group has sent a message.
+    /// Returns the latest term in which a leader of the group has sent a message.
     pub(super) fn last_led_term(&self, group: GroupId) -> Option<Term> {
         self.groups.get(&group)?.leaders.keys().next_back().copied()
     }
 
-    /// Says what kind of entry a group has at an index.
+    /// Describes the kind of entry that a group has at an index.
     pub(super) fn kind_at(&self, group: GroupId, index: LogIndex) -> String {
         let kind = self.groups.get(&group).and_then(|it| it.kinds.get(&index));
         format!("one {} (index {})", kind.unwrap_or(&"entry"), index.0)
@@ -172,7 +181,8 @@ impl Raft {
         message: &Message<Command>,
     ) -> Checked {
         self.record.event(machine, name_of(message));
-        // Its timers may ask for pre-votes, which its links hold back.
+        // Pre-vote requests are allowed. The node's timers may generate them, but its links do not
+        // send them.
         if self.restored == Some((machine, true))
             && !matches!(message, Message::RequestPreVote { .. })
         {
@@ -313,7 +323,8 @@ impl Raft {
         Ok(())
     }
 
-    /// `ELECTION-2`: a node that starts still has the votes and the entries that it has reported.
+    /// Checks `ELECTION-2` for a node that starts: it must still have the votes and entries that it
+    /// has reported.
     pub(super) fn on_start(&mut self, machine: usize, node: &Node<NodeState>) {
         if self.record.excuses(Exemption::RewoundLog, self.is_suspended) {
             return;
@@ -347,7 +358,8 @@ impl Raft {
         });
     }
 
-    /// A machine is about to start from an old disk. An acknowledgement that no leader has taken binds it to nothing.
+    /// Records that a machine is about to start from an old disk. Acknowledgements that no leader
+    /// has received are dropped, because they bind the machine to nothing.
     pub(super) fn restore(&mut self, machine: usize, nodes: &[Rc<Machine>]) {
         self.restored = Some((machine, false));
         for (group, seen) in &mut self.groups {
@@ -363,7 +375,7 @@ impl Raft {
         }
     }
 
-    /// A machine has a new store.
+    /// Forgets a machine's promises, because the machine has a new store.
     pub(super) fn forget(&mut self, machine: usize) {
         self.restored.take_if(|it| it.0 == machine);
         self.groups.values_mut().for_each(|seen| drop(seen.replicas.remove(&machine)));
@@ -371,7 +383,8 @@ impl Raft {
 }
 
 impl Seen {
-    /// Returns the time of a commit that a later time has overtaken.
+    /// Records the timestamp of a seal or a commit. Returns a commit's timestamp if the group has
+    /// already seen a later one.
     fn note_time(&mut self, operation: &Operation) -> Option<u64> {
         if let Operation::Backup(backup::Operation::Seal { until_ms, .. }) = *operation {
             self.latest_ms = self.latest_ms.max(until_ms);
@@ -434,7 +447,7 @@ impl Seen {
     }
 }
 
-/// The latest second among the items that an operation lets expire.
+/// Returns the latest expiry time, in seconds, among the items that an operation expires.
 fn last_expired(operation: &Operation) -> Option<u64> {
     let Operation::Expire { items, .. } = operation else { return None };
     items.iter().map(|it| it.0).max()
@@ -454,7 +467,8 @@ fn name_of(message: &Message<Command>) -> &'static str {
     }
 }
 
-/// The name under which an entry is counted, and whether it is background work that one entry finishes.
+/// Returns the name under which an entry is counted, and whether the entry is background work that
+/// should not need repeating.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other operations are clients' requests")]
 fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'static str, bool) {
     match (payload, operation) {

@@ -1,4 +1,5 @@
-//! The events that a batch of seeds must reach. A simulator that no longer reaches one checks less than it seems to.
+//! The rare events that a batch of seeds must reach. If the simulator stops reaching one of them,
+//! it has silently lost coverage.
 
 use super::history::FRESHNESS_EVENTS;
 use super::plan::{Fault, TWO_THEMES, Theme};
@@ -92,8 +93,9 @@ const OF_BACKUPS: [&str; 13] = [
     "check: the first read of a new table",
 ];
 
-/// The names in [`Report::counts`](super::Report::counts) that a few hundred seeds with [`Preset::All`](super::Preset)
-/// must reach: a success of every operation, every fault, and the rare paths of the server.
+/// Returns the names in [`Report::counts`](super::Report::counts) that a few hundred seeds with
+/// [`Preset::All`](super::Preset) must reach. They cover a success of every operation, every fault,
+/// and the rare code paths of the server.
 pub fn rare_events() -> impl Iterator<Item = &'static str> {
     let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
     requests

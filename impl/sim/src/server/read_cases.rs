@@ -1,4 +1,4 @@
-//! Scripts for eventual reads at a router that meets a replica that lags.
+//! Scripted tests of eventual reads through a router that reaches a lagging replica.
 
 use super::cases::isolate;
 use super::machine::Role;
@@ -30,7 +30,8 @@ async fn read(case: &mut Case, id: &str) -> (bool, u64) {
     (is_found, case.world.record.now_ms() - began_ms)
 }
 
-/// Writes items 2 and 3 and reads the first at the router. Then leaves the router with a replica that has neither.
+/// Writes items 2 and 3, and reads item 2 through the router. Then cuts the router off from all
+/// replicas except one that has neither item.
 async fn leave_with_lagging_replica(case: &mut Case) {
     isolate(&case.world, LAGGING, true);
     cut_router(&case.world, &[LAGGING], true);
@@ -42,7 +43,7 @@ async fn leave_with_lagging_replica(case: &mut Case) {
     cut_router(&case.world, &[LAGGING], false);
     cut_router(&case.world, &CURRENT, true);
     sleep_ms(5_000).await;
-    // A scan has no floor. It makes the router find the replica that still answers.
+    // A scan has no read floor, so it makes the router find the replica that still answers.
     assert_eq!(case.call("Scan", &json!({ "TableName": "small" })).await["Count"], 2);
 }
 

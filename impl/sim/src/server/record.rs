@@ -1,5 +1,5 @@
-//! What a run reports: its first violation, how often each event occurred, a digest of all traffic, and the steps
-//! of a diagram. The server's log events and panics arrive here too.
+//! Collects what a run reports: its first violation, how often each event occurred, a digest of all
+//! traffic, and the steps of a diagram. The server's log events and panics are captured here too.
 
 use super::exemptions::Exemption;
 use crate::digest::Digest;
@@ -17,36 +17,38 @@ use tokio::time::Instant;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
-/// Gets a line for each step of a run.
+/// A function that is called with a line for each step of a run.
 pub(super) type Log = fn(&str);
 
 /// The observations of one run.
 pub(super) struct Record {
     started: Instant,
     violation: RefCell<Option<Violation>>,
-    /// The first violation after which the run went on.
+    /// The first violation that did not end the run.
     harmless: RefCell<Option<Violation>>,
     violated: Notify,
     counts: RefCell<BTreeMap<&'static str, u64>>,
     digest: RefCell<Digest>,
-    /// Each with its time. `None` unless the run is to be drawn.
+    /// The steps of the diagram, each with its time. This is `None` unless the run is to be drawn.
     steps: Option<RefCell<Vec<(u64, Step)>>>,
     log: Option<Log>,
-    /// Those who wait for an event, and get its machine.
+    /// The tasks that wait for an event. Each receives the number of the machine on which the event
+    /// occurs.
     watchers: RefCell<Vec<(&'static str, oneshot::Sender<usize>)>>,
     /// The machine whose process is being polled.
     pub(super) running: Cell<usize>,
-    /// Several nodes run on old disks, and the cluster has not settled since. If no witness was up when they started,
-    /// they may have overwritten committed entries, and a replica that holds those must halt.
+    /// Whether several nodes have started from old disks, and the cluster has not settled since. If
+    /// no node that could detect their data loss was up when they started, they may have
+    /// overwritten committed entries. A replica that holds those entries must then halt.
     pub(super) has_two_histories: Cell<bool>,
     /// How often each machine has logged [`LAPSE`].
     pub(super) lapses: RefCell<BTreeMap<usize, u64>>,
-    /// When a node has logged [`GAP`], unless a disaster explains that.
+    /// The times at which a node has logged [`GAP`], except where a disaster explains the gap.
     pub(super) gaps_ms: RefCell<Vec<u64>>,
 }
 
 thread_local! {
-    // Each run has a thread of its own.
+    // Each run has its own thread.
     static CURRENT: RefCell<Option<Rc<Record>>> = const { RefCell::new(None) };
 }
 
@@ -77,7 +79,7 @@ impl Record {
         record
     }
 
-    /// The virtual time since the run began.
+    /// Returns the virtual time since the run began.
     pub(super) fn now_ms(&self) -> u64 {
         self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX)
     }
@@ -88,12 +90,14 @@ impl Record {
         self.violated.notify_one();
     }
 
-    /// Notes a violation that leaves the other checks valid. The run goes on, and reports it unless another follows.
+    /// Records a violation that does not invalidate the other checks. The run continues, and
+    /// reports this violation unless a fatal one follows.
     pub(super) fn fail_later(&self, check: &str, detail: String) {
         self.harmless.borrow_mut().get_or_insert(Violation::new(check, detail));
     }
 
-    /// The same for a violation in the past. The diagram then ends at its time.
+    /// Ends the run with a violation that happened at the earlier time `at_ms`. The diagram then
+    /// ends at that time.
     pub(super) fn fail_at(&self, at_ms: u64, check: &str, detail: &str) {
         self.steps.iter().for_each(|steps| steps.borrow_mut().retain(|it| it.0 <= at_ms));
         self.fail(check, format!("at {at_ms} ms, {detail}"));
@@ -127,19 +131,20 @@ impl Record {
     /// Wakes the faults that wait for an event.
     pub(super) fn trigger(&self, machine: usize, name: &'static str) {
         for (_, watcher) in self.watchers.borrow_mut().extract_if(.., |it| it.0 == name) {
-            // The fault may have stopped waiting.
+            // Ignore the error, because the fault may have stopped waiting.
             let _ = watcher.send(machine);
         }
     }
 
-    /// Yields the machine of the next event of this name.
+    /// Returns a receiver for the number of the machine on which the next event with this name
+    /// occurs.
     pub(super) fn watch(&self, name: &'static str) -> oneshot::Receiver<usize> {
         let (sender, receiver) = oneshot::channel();
         self.watchers.borrow_mut().push((name, sender));
         receiver
     }
 
-    /// Adds bytes that were sent now to the digest.
+    /// Adds sent bytes and the current time to the digest.
     pub(super) fn absorb(&self, bytes: &[u8]) {
         let mut digest = self.digest.borrow_mut();
         digest.add(self.now_ms());
@@ -161,7 +166,7 @@ impl Record {
         }
     }
 
-    /// Adds a line to the log alone.
+    /// Adds a line to the log, but not to the diagram.
     pub(super) fn log(&self, machine: usize, what: impl FnOnce() -> String) {
         if let Some(log) = self.log {
             log(&format!("{:>6} ms  machine {machine}  {}", self.now_ms(), what()));
@@ -185,7 +190,8 @@ impl Record {
     }
 }
 
-/// Makes each panic on a run's thread a violation. Tokio would hide that of a task which nobody awaits.
+/// Turns each panic on a run's thread into a violation. Otherwise tokio would hide a panic in a
+/// task that is never awaited.
 fn catch_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -243,7 +249,7 @@ pub(super) struct ServerLog;
 #[derive(Default)]
 struct Fields {
     message: String,
-    /// `None` if nobody reads them.
+    /// The event's other fields as text, or `None` if neither a log nor a diagram needs them.
     others: Option<String>,
     /// Whether the event says that a leader contradicts a committed entry.
     is_contradiction: bool,

@@ -1,5 +1,5 @@
-//! `ringleader recover` as scripts. `RECOVERY_SEEDS=N` runs each with N setups instead of one, and `RECOVERY_LOG=1`
-//! prints their logs.
+//! Scripted tests of `ringleader recover`. `RECOVERY_SEEDS=N` runs each test with N setups instead
+//! of one, and `RECOVERY_LOG=1` prints the logs.
 
 use super::cases::isolate;
 use super::connection::{Connections, Reply};
@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The items that make the table `large` split, and those that are written after a recovery.
+/// The items that make the table `large` split. The `NEW` items are written after a recovery.
 const OLD: Range<usize> = 0..24;
 const NEW: Range<usize> = 24..36;
 
@@ -33,7 +33,7 @@ pub(super) struct Case {
     pub(super) client: Connections,
     /// The machine that gets the requests.
     pub(super) at: usize,
-    /// The query that names the lost nodes.
+    /// The URL query string that names the lost nodes.
     lost: String,
 }
 
@@ -46,7 +46,7 @@ fn run<F: Future<Output = ()> + 'static>(
     run_with(others, script, |setup| setup.has_log_replica = has_log_replica);
 }
 
-/// The same with other settings.
+/// Runs a script like `run`, with settings that `adjust` may change.
 pub(super) fn run_with<F: Future<Output = ()> + 'static>(
     others: &'static [Role],
     script: fn(Case) -> F,
@@ -110,7 +110,7 @@ impl Case {
         panic!("{operation} {request}: {last:?}");
     }
 
-    /// The first answer that is not 503.
+    /// Repeats a request until it gets a response other than 503, and returns that response.
     pub(super) async fn http(&mut self, method: &str, path: &str, body: &str) -> Reply {
         let mut last = None;
         for _ in 0..100 {
@@ -168,7 +168,7 @@ impl Case {
         each_replica(&self.machines[machine], |group, _| group)
     }
 
-    /// The items of `large` in the stores of some machines.
+    /// Returns the items of `large` that are in the stores of the given machines.
     fn stored_on(&self, machines: &[usize]) -> BTreeSet<usize> {
         let found = RefCell::new(BTreeSet::new());
         for machine in machines.iter().map(|&it| &self.machines[it]) {
@@ -198,7 +198,8 @@ impl Case {
         self.lost =
             lost.map(|it| format!("lost={}", it.id.get().unwrap())).collect::<Vec<_>>().join("&");
         sleep_ms(1_000).await;
-        // Raft's guarantees begin again with the survivors.
+        // Restart the Raft checks, because Raft's guarantees apply only to the survivors from here
+        // on.
         self.world.raft.replace(Raft::new(Rc::clone(&self.world.record)));
         self.world.raft.borrow_mut().given_up = machines.to_vec();
     }
@@ -221,7 +222,7 @@ impl Case {
         }
     }
 
-    /// New items reach `large` and its index, and none of `kept` is missing.
+    /// Checks that new items reach `large` and its index, and that no item in `kept` is missing.
     async fn check_writes(&mut self, kept: &BTreeSet<usize>) {
         self.put("large", NEW).await;
         sleep_ms(2_000).await;
@@ -234,7 +235,8 @@ impl Case {
         );
     }
 
-    /// With empty nodes every group gets three equal copies again, and every token has one owner.
+    /// Adds empty nodes, and checks that every group gets three identical copies again and that
+    /// every token has one owner.
     pub(super) async fn regrow(&mut self) {
         (self.world.nodes().len()..FOUNDERS)
             .for_each(|_| supervisor::start(&self.world, Role::Joiner));
@@ -278,7 +280,7 @@ fn one_of_three_nodes_keeps_all_it_had_and_fences_the_other_two() {
         assert_says(&case.http("GET", "/kv/carts/alice?r=1", "").await.body, "bWlsaw==");
         assert_eq!(case.http("PUT", "/kv/carts/bob?w=1", "milk").await.status, 200);
 
-        // The two return while the survivor restarts, and elect leaders of their own.
+        // The two lost nodes return while the survivor restarts, and elect their own leaders.
         assert!(case.machines[0].end(Ending::PowerLoss, 4_000, Sequel::Restart));
         case.machines.iter().for_each(|it| it.stays_away.set(false));
         case.at = 1;
@@ -389,8 +391,9 @@ fn partitions_without_a_survivor_start_empty_and_their_descendants_stay() {
     });
 }
 
-/// Node 0 misses splits, moves and its own replacement. The other survivor has newer partitions, peer lists and
-/// orders, and a newer cache than the control group has afterwards.
+/// Node 0 misses splits, moves and its own replacement. The other survivor has newer partitions,
+/// peer lists and orders. Its cache is also newer than the control group's state after the
+/// recovery.
 #[test]
 fn an_outdated_survivor_and_a_current_one_agree_afterwards() {
     run(&[], false, |mut case| async move {
@@ -456,8 +459,8 @@ fn a_partition_that_is_about_to_start_does_not_count_as_lost() {
     });
 }
 
-/// Writes some items, creates `large` again while a founder is away, and recovers with that founder as the only copy
-/// of the home group. Returns the plan.
+/// Writes some items, recreates `large` while a founder is down, and recovers with that founder as
+/// the only copy of the home group. Returns the recovery plan.
 pub(super) async fn recover_a_replaced_table(case: &mut Case, items: Range<usize>) -> Value {
     case.put("large", items).await;
     sleep_ms(2_000).await;
@@ -485,7 +488,7 @@ pub(super) async fn recover_a_replaced_table(case: &mut Case, items: Range<usize
     plan
 }
 
-/// The earlier table of the name `large` works under its new name, and can be deleted.
+/// Checks that the earlier table named `large` works under its new name, and can be deleted.
 async fn check_set_aside(mut case: Case, items: Range<usize>) {
     let plan = recover_a_replaced_table(&mut case, items.clone()).await;
     let (aside, name) = plan["set_aside_tables"].as_object().unwrap().iter().next().unwrap();
@@ -504,7 +507,8 @@ async fn check_set_aside(mut case: Case, items: Range<usize>) {
 #[test]
 fn an_outdated_home_group_does_not_displace_a_table_that_was_created_again() {
     run(&[], false, |mut case| async move {
-        // The partitions of the earlier table stay for its stream, so a survivor knows of its deletion.
+        // The partitions of the earlier table are kept for its stream, so a survivor has a record
+        // of the table's deletion.
         let plan = recover_a_replaced_table(&mut case, 100..112).await;
         assert_eq!(
             (&plan["deleted_tables"], &plan["set_aside_tables"]),
@@ -527,7 +531,7 @@ fn a_partitioned_table_is_set_aside_if_no_survivor_knows_of_its_deletion() {
     });
 }
 
-/// What the outdated survivor has kept of the lost partitions.
+/// The remnant of the lost partitions that the outdated survivor has kept.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Remnant {
     Nothing,
@@ -536,7 +540,8 @@ enum Remnant {
 }
 
 impl Case {
-    /// Has machine 0 keep a remnant of each partition that the survivor leads to but does not hold.
+    /// Gives machine 0 a remnant of each partition that is a child of one of the survivor's
+    /// partitions, but that the survivor does not hold.
     async fn leave_behind(&self, remnant: Remnant) {
         if remnant == Remnant::Nothing {
             return;
@@ -556,13 +561,14 @@ impl Case {
 }
 
 async fn recover_from_an_outdated_home_group(mut case: Case, remnant: Remnant) {
-    // These items are too few for a partition.
+    // These items are too few to move the table into its own partition.
     case.put("large", 0..4).await;
     sleep_ms(500).await;
     assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
     case.at = 1;
     case.put("large", 4..OLD.end).await;
-    // Nodes join until one has no replica of the home group, but a partition whose child it lacks.
+    // Add nodes until one of them has no replica of the home group, but has a partition whose child
+    // it lacks.
     let leads_to_lost = |case: &Case, machine: usize| {
         let parts = each_replica(&case.machines[machine], |_, it| it.state().tables().parts());
         let placements = parts.into_iter().flatten().map(|it| it.info.placement);
@@ -643,7 +649,8 @@ async fn recover_a_deleted_table(mut case: Case, survivors: usize) {
     let doomed = |group: GroupId| {
         let mut holders: Vec<_> =
             all.clone().filter(|&it| case.groups(it).contains(&group)).collect();
-        // The founders come first, and the log replica is the last of them.
+        // Sort the founders first, so that they survive. Among them, the last founder goes first
+        // because it may be the log replica.
         holders.sort_by_key(|&it| (it >= FOUNDERS, it != FOUNDERS - 1));
         holders.split_off(survivors)
     };

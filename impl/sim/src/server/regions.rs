@@ -1,4 +1,5 @@
-//! Runs one global table in two or three clusters. Each is a [`World`], and they share the network and the record.
+//! Runs one global table in two or three clusters. Each cluster is a [`World`], and all share the
+//! network and the record.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -40,23 +41,24 @@ use tokio::time::timeout;
 
 const TABLE: &str = "orders";
 
-/// What all tasks of such a run share.
+/// The state that all tasks of a multi-region run share.
 struct Run {
     setup: Regions,
     record: Rc<Record>,
     worlds: Vec<Rc<World>>,
-    /// Also those of a lost region, because its stamps remain.
+    /// The machines of all regions. This includes lost regions, because their timestamps remain in
+    /// the data.
     machines: Vec<Rc<Machine>>,
-    /// Every replica that there has been.
+    /// Every replica that has ever existed in the run.
     replicas: RefCell<Vec<Rc<Replica>>>,
     writes: RefCell<Vec<writes::Write>>,
     last_value: Cell<u64>,
-    /// The fastest clock at the latest expiry.
+    /// The time on the fastest clock when items last expired.
     expired_ms: Cell<u64>,
-    /// The times at which a fault has separated regions.
+    /// The periods during which a fault has separated regions.
     separations: RefCell<Vec<Range<u64>>>,
     pending: RefCell<Pending>,
-    /// By region, the key of the user who sends all requests of the `DynamoDB` API.
+    /// The key of the user who sends all `DynamoDB` API requests, by region.
     users: RefCell<BTreeMap<usize, (String, String)>>,
     /// Whether the deletion of the old items has begun.
     has_purged: Cell<bool>,
@@ -64,13 +66,13 @@ struct Run {
 
 /// The table of one region, from its creation to its deletion.
 struct Replica {
-    /// Its position in [`Run::replicas`].
+    /// The replica's index in [`Run::replicas`].
     number: usize,
     region: usize,
     life: Cell<Life>,
-    /// Whether it is leaving, and has sent its last records.
+    /// Whether the replica is leaving, and has sent its last records.
     is_drained: Cell<bool>,
-    /// The operations on the items that only it writes.
+    /// The operations on the items that only this replica writes.
     history: RefCell<History>,
 }
 
@@ -80,15 +82,16 @@ enum Life {
     Active,
     Leaving,
     Removed,
-    /// It is removed, and its writes from this time on may have reached no remaining region.
+    /// The replica has been removed, and its writes from `from_ms` on may not have reached any
+    /// remaining region.
     Lost {
         from_ms: u64,
-        /// Whether a region was lost for good, and not only silent.
+        /// Whether the region was lost permanently, as opposed to being silent.
         is_destroyed: bool,
     },
 }
 
-/// The lines of a node's configuration.
+/// Returns the lines of a node's configuration that set up the regions.
 pub(super) fn settings(setup: &Setup) -> Option<String> {
     let Regions { count, backlog_bytes, tombstone_seconds, delay_ms, .. } = setup.regions?;
     let name_of = |machine| REGION_NAMES[machine / REGION_MACHINES];
@@ -104,7 +107,8 @@ pub(super) fn settings(setup: &Setup) -> Option<String> {
 pub(super) async fn run_phases(world: &World, setup: Regions, plan: Plan) {
     let run = Run::start(world, setup);
     let end_ms = plan.operations.last().map_or(0, |it| it.at_ms);
-    // The operator may be several changes behind the plan when the faults end.
+    // Allow extra time, because the operator may be several changes behind the plan when the faults
+    // end.
     let most = Duration::from_millis(end_ms + 2 * SETTLING_MS_MAX);
     if timeout(most, Box::pin(run.follow(plan))).await.is_err() {
         let (check, why) = run.pending.take();
@@ -177,7 +181,7 @@ impl Run {
             .map(start_fault)
             .chain(by_client.into_iter().map(start_client))
             .collect();
-        // A task that has panicked has ended the run.
+        // Ignore the results. A task that panics has already ended the run.
         for task in tasks {
             let _ = task.await;
         }
@@ -187,12 +191,12 @@ impl Run {
         auditor.audit().await;
     }
 
-    /// Those that are not lost.
+    /// Returns the regions that are not lost.
     fn regions(&self) -> Vec<usize> {
         (0..self.worlds.len()).filter(|&it| !self.worlds[it].machines().is_empty()).collect()
     }
 
-    /// The replicas that are not removed.
+    /// Returns the replicas that have not been removed.
     fn present(&self) -> Vec<Rc<Replica>> {
         self.replicas.borrow().iter().filter(|it| it.life.get() < Life::Removed).cloned().collect()
     }
@@ -215,7 +219,7 @@ impl Run {
         self.last_value.get()
     }
 
-    /// No write that begins now in a region gets an earlier stamp.
+    /// Returns a lower bound on the timestamp of any write that begins now in `region`.
     fn slowest_ms(&self, region: usize) -> u64 {
         self.machines
             .iter()
@@ -225,19 +229,21 @@ impl Run {
             .map_or(0, |it| it - self.error_ms())
     }
 
-    /// No stamp is later yet. A write may take its time from the version that it replaces, and so from any clock.
+    /// Returns an upper bound on all timestamps so far. It covers the clocks of all regions,
+    /// because a write may take its timestamp from the version that it replaces.
     fn fastest_ms(&self) -> u64 {
         self.machines.iter().map(|it| clock_ms(it) + 1).max().unwrap_or(0) + self.error_ms()
     }
 
-    /// A node whose clock is set goes by its readings of its peers' clocks.
+    /// Returns the extra clock error to allow for. While a node's clock is stepped, the node relies
+    /// on imprecise readings of its peers' clocks.
     fn error_ms(&self) -> u64 {
         let now_ms = self.record.now_ms();
         let is_set = self.worlds.iter().any(|it| it.had_step(now_ms, now_ms));
         u64::from(is_set) * READING_ERROR_MS.unsigned_abs()
     }
 
-    /// Whether some region may have gone by a wrong time since a virtual time.
+    /// Returns whether any region may have used a wrong time since the virtual time `since_ms`.
     fn had_wrong_time(&self, since_ms: u64) -> bool {
         self.worlds.iter().any(|it| it.had_wrong_time(since_ms, self.record.now_ms()))
     }

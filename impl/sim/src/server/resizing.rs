@@ -6,7 +6,7 @@ use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{World, sleep_ms};
 use std::rc::Rc;
 
-/// A node measures its disk less often than this.
+/// The polling interval, which is shorter than the interval at which a node measures its disk.
 const LOOK_INTERVAL_MS: u64 = 10;
 
 /// Starts a node whose disk is full from the start, and enlarges the disk after a while. Until then the node must get no replica
@@ -21,7 +21,7 @@ pub(super) async fn join_with_small_disk(world: &Rc<World>, duration_ms: u64) {
     for _ in 0..duration_ms / LOOK_INTERVAL_MS {
         sleep_ms(LOOK_INTERVAL_MS).await;
         let Some(report) = machine.node().and_then(|it| it.disk_report()) else { continue };
-        // The end of another fault has enlarged the disk.
+        // Stop if the end of another fault has already enlarged the disk.
         if !report.is_full {
             break;
         }

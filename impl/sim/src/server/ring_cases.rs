@@ -92,7 +92,7 @@ fn a_dead_node_returns_with_its_own_writes_and_without_deleted_keys() {
         let alone = ("PUT", "/kv/carts/alone?sloppy=true&w=1");
         assert_eq!(served(client, 2, alone, "value").await.status, 200);
         assert_eq!(each_key(client, 0, "DELETE").await, [200; KEYS]);
-        // Longer than the tombstone grace.
+        // Wait for longer than the grace period of tombstones.
         sleep_ms(12_000).await;
         isolate(&world, 2, false);
         await_ring(client, 2, |it| has_members(it, 4) && it["hint_bytes"] == 0).await;
@@ -156,7 +156,8 @@ fn a_node_does_not_refuse_by_a_later_definition_that_is_outdated_too() {
             served(client, 0, ("DELETE", "/kv/carts"), "").await;
             assert_eq!(served(client, 0, ("PUT", "/kv/carts"), next).await.status, 200);
         }
-        // Both isolations have cut this link. The definition of the strong table comes over it during a request.
+        // Restore this link, which both isolations have cut. The definition of the strong table
+        // then arrives over it during a request.
         world.network.cut(&[(2, FOUNDERS), (FOUNDERS, 2)].repeat(2), false);
         let mut error = json!("too-few-replicas");
         while error == "too-few-replicas" && world.record.now_ms() < 60_000 {

@@ -15,7 +15,7 @@ fn run<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
     run_with(&[Role::Router], script, |_| {});
 }
 
-/// The highest version of the schema of `large` in any partition.
+/// Returns the highest schema version of `large` in any partition.
 fn version_in_partitions(case: &Case) -> u64 {
     let parts = case.machines[..FOUNDERS]
         .iter()
@@ -25,8 +25,9 @@ fn version_in_partitions(case: &Case) -> u64 {
     of_large.map(|it| it.version).max().unwrap()
 }
 
-/// Splits `large`, and takes the nodes back in time while the router sends a change of that table to its partitions.
-/// The partitions then get a change that their home group has lost. Returns `wait_ms` after the rollback.
+/// Splits `large`, and rolls the nodes back to old disks while the router sends a change of that
+/// table to its partitions. The partitions then receive a change that their home group has lost.
+/// Returns `wait_ms` after the rollback.
 async fn go_back_during(case: &mut Case, operation: &'static str, request: Value, wait_ms: u64) {
     case.at = ROUTER;
     case.put("large", 0..24).await;

@@ -8,23 +8,27 @@ use crate::violation::Violation;
 use lincheck::{Budget, Model, Nature, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A search has so many steps, divided by the number of items, because each step may keep a state of all items.
+/// The work limit of a search. The number of steps is this limit divided by the number of items,
+/// because each step may store a state of all items.
 const SEARCH_WORK_MAX: u64 = 300_000_000;
 
-/// The search by item gives up after it has made so many possibilities and branches.
+/// The maximum number of possibilities and branches that the search by item explores before it
+/// gives up.
 const BY_ITEM_STEPS_MAX: u64 = 3_000_000;
 
-/// What an item holds. Values that no read returns are all alike, which saves the search most of its states.
+/// The content of an item in the model. All values that no read returns share one content, which
+/// removes most of the search's states.
 type Content = u32;
 
 const ABSENT: Content = 0;
 
-/// Set in the content of an item that may expire.
+/// A flag in the content of an item that may expire.
 const EXPIRES: Content = 1;
 
 const UNREAD: Content = 2;
 
-/// The items of one object, by their numbers. An item that may expire does so when a read first misses it.
+/// The model of one object, whose items are identified by number. An item that may expire is taken
+/// to expire when a read first finds it absent.
 struct Items {
     count: usize,
 }
@@ -34,7 +38,7 @@ struct Action {
     object: usize,
     reads: Vec<(usize, Content)>,
     writes: Vec<(usize, Content)>,
-    /// Whether it finds an item absent that may have expired.
+    /// Whether the action finds an item absent that may have expired.
     may_expire: bool,
 }
 
@@ -43,7 +47,8 @@ impl Action {
         self.reads.iter().chain(&self.writes).map(|it| it.0).collect()
     }
 
-    /// What one item holds afterwards, if the action can find it with this content.
+    /// Returns the content of `item` after the action. Returns `None` if the action's reads
+    /// contradict `content`.
     fn on_item(&self, item: usize, content: Content) -> Option<Content> {
         let is_of_item = |it: &&(usize, Content)| it.0 == item;
         let is_found = self.reads.iter().filter(is_of_item).all(|it| can_find(content, it.1));
@@ -52,7 +57,7 @@ impl Action {
     }
 }
 
-/// Whether a read of an item with this content can return `seen`.
+/// Returns whether a read of an item with this content can return `seen`.
 fn can_find(content: Content, seen: Content) -> bool {
     content == seen || seen == ABSENT && content & EXPIRES != 0
 }
@@ -92,7 +97,8 @@ impl Model for Items {
     }
 }
 
-/// Each set of items that operations connect is one object.
+/// Checks that the operations are strictly serializable. Items that are connected by multi-item
+/// operations are checked together as one object.
 pub(super) fn check(
     operations: &[Operation],
     expiring: &BTreeSet<(Key, u64)>,
@@ -143,7 +149,8 @@ pub(super) fn check(
         decide(&history, &model, one_in)
             .or_else(|| is_legal_with_few_unknowns(&history, &model, one_in).then_some(Ok(())))
     };
-    // Which search is quickest depends on the history, so each first gets a small share of its steps.
+    // The fastest search depends on the history, so first give each search only a small share of
+    // its budget.
     let verdict = [100, 10, 1].into_iter().find_map(try_all).ok_or_else(|| {
         (Violation::new(UNDECIDED, "no search has ended in time".to_owned()), None)
     })?;
@@ -154,8 +161,8 @@ pub(super) fn check(
     })
 }
 
-/// Searches over whole states and then by item, each time with one in so many of that search's steps. An error is the
-/// position of an operation that no order explains.
+/// Searches over whole states and then by item, each with `1 / one_in` of its usual budget. Returns
+/// `None` if both give up. An error is the position of an operation that no order explains.
 fn decide(
     history: &[lincheck::Operation<Action>],
     model: &Items,
@@ -168,8 +175,9 @@ fn decide(
     }
 }
 
-/// Looks for an order in which few operations of unknown outcome have had an effect. It begins with none of them, and
-/// admits those that write an item of the operation which no order explains.
+/// Looks for a legal order in which only a few operations of unknown outcome have taken effect. The
+/// search starts with none of them. Whenever no order explains an operation, it adds the unknown
+/// operations that write an item which that operation reads.
 fn is_legal_with_few_unknowns(
     history: &[lincheck::Operation<Action>],
     model: &Items,
@@ -194,9 +202,9 @@ fn is_legal_with_few_unknowns(
     }
 }
 
-/// Decides what it can about the operations of unknown outcome, because each doubles the search. One that alone has
-/// written a value which a read has returned took effect before that read returned. One that no read can depend on
-/// may as well have had no effect.
+/// Resolves operations of unknown outcome where possible, because each of them doubles the search.
+/// If a read has returned a value that only one such operation wrote, the operation took effect
+/// before that read returned. If no read can depend on such an operation, the operation is dropped.
 fn narrowed(operations: &[Operation], expiring: &BTreeSet<(Key, u64)>) -> Vec<Operation> {
     // For each item and value: how many operations write it, and when those that read it have returned.
     let mut uses = BTreeMap::<(Key, Option<u64>), (u32, Vec<Option<u64>>)>::new();

@@ -18,8 +18,8 @@ pub(super) const KV_GRACE_SECONDS: u64 = 8;
 
 pub(super) const EVENT: &str = "check: a changed setting";
 
-/// Changes a setting that takes effect at a restart, unless the operator has changed that one before. A repeated
-/// request could otherwise undo the later change.
+/// Changes a random setting that takes effect at a restart. Skips a setting that the operator has
+/// changed before, because a delayed duplicate of the earlier request could undo the later change.
 pub(super) async fn change_any(world: &Rc<World>, random: &mut Random) {
     let (name, value) = random.pick(&[
         ("index_lag_ms", 30),

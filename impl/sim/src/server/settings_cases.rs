@@ -1,4 +1,4 @@
-//! Scripts for the cluster's settings and the rotation of its secret.
+//! Scripted tests of the cluster's settings and of the rotation of its secret.
 
 use super::cases::{create_orders, isolate, on_founders, served};
 use super::connection::Connections;

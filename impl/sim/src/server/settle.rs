@@ -1,4 +1,4 @@
-//! Whether a cluster has settled after its faults, and the checks of its replicas once it has.
+//! Determines whether a cluster has settled after its faults, and then checks its replicas.
 
 use super::machine::Machine;
 use super::plan::FOUNDERS;
@@ -15,13 +15,15 @@ use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 use std::ops::Bound::Unbounded;
 
-/// A settled cluster appends no entry for so long. That is longer than any time to live of the workload.
+/// The time for which a cluster must append no entry to count as settled. It is longer than any
+/// time to live in the workload.
 const QUIET_MS: u64 = 3_500;
 
 const LOOK_INTERVAL_MS: u64 = 500;
 
-/// Beyond its first segment, a log holds at most so many checkpoint intervals. A node relocates the records of an idle
-/// group after 12, and looks for such groups every 3. The rest is for what it writes meanwhile.
+/// The maximum size of a log beyond its first segment, in checkpoint intervals. A node relocates
+/// the records of an idle group after 12 intervals, and looks for such groups every 3. The rest
+/// allows for what the node writes meanwhile.
 const LOG_CHECKPOINTS_MAX: u64 = 30;
 
 /// The first byte of the key of a journal's record.
@@ -30,7 +32,7 @@ const JOURNAL_RECORD: u8 = 0x16;
 /// The name of a property, and why it does not hold yet.
 pub(super) type Pending = (&'static str, String);
 
-/// Looks at each replica of a machine's node.
+/// Calls `look` on each replica of a machine's node, and collects the results.
 pub(super) fn each_replica<T>(
     machine: &Machine,
     look: impl Fn(GroupId, &Replica<NodeState>) -> T,
@@ -43,7 +45,7 @@ pub(super) fn each_replica<T>(
     all.unwrap_or_default()
 }
 
-/// Waits until the cluster has settled, and says meanwhile what it waits for.
+/// Waits until the cluster has settled. Meanwhile, passes the unmet condition to `report`.
 pub(super) async fn settle(world: &World, report: impl Fn(Pending)) {
     while let Err(pending) = is_settled(world) {
         report(pending);
@@ -107,7 +109,8 @@ fn has_finished(group: GroupId, replica: &Replica<NodeState>) -> Result<(), Pend
     Ok(())
 }
 
-/// A group has a leader, its three members and no other replica, and they are equally far.
+/// Returns whether a group has a leader and exactly three replicas, all of which are members and
+/// have caught up.
 fn is_whole(replicas: &[(usize, Status)], logs_max: usize) -> bool {
     let Some((_, leader)) = replicas.iter().find(|it| it.1.role == Role::Leader) else {
         return false;
@@ -121,7 +124,8 @@ fn is_whole(replicas: &[(usize, Status)], logs_max: usize) -> bool {
         && applied + logs >= FOUNDERS
 }
 
-/// The log that a node's groups share is bounded by the checkpoint interval, even if some of them are idle.
+/// Checks that the log that a node's groups share is bounded by a multiple of the checkpoint
+/// interval, even if some groups are idle.
 pub(super) fn check_log_sizes(world: &World) {
     let [segment, checkpoint] =
         [Limit::Segment, Limit::Checkpoint].map(|it| world.setup.limits[&it] as u64);
@@ -140,8 +144,8 @@ pub(super) fn check_log_sizes(world: &World) {
     }
 }
 
-/// `FLIGHT-1`: replaying a replica's recording gives the same effects and state. One node is checked here, and each
-/// node checks its own replicas when it is stopped.
+/// Checks `FLIGHT-1`: replaying a replica's recording gives the same effects and state. Only one
+/// node is checked here. Each node also checks its own replicas when it is stopped.
 pub(super) fn check_flights(world: &World) {
     let Some(machine) = world.nodes().into_iter().next() else { return };
     for (group, replayed) in each_replica(&machine, |group, it| (group, it.replay_flight())) {
@@ -152,7 +156,8 @@ pub(super) fn check_flights(world: &World) {
     }
 }
 
-/// The storage replicas of each group are equal, and the partitions of each table and index cover each token once.
+/// Checks that the storage replicas of each group are equal, and that the partitions of each table
+/// and index cover each token exactly once.
 pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usize>) {
     let mut groups = BTreeMap::<GroupId, (u64, Vec<PartitionInfo>)>::new();
     for machine in world.nodes() {
@@ -170,7 +175,8 @@ pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usiz
                 digest.write(value);
                 true
             };
-            // A read may be the first to find damage.
+            // Skip the replica on an error, because this read may be the first to find injected
+            // damage.
             store.blocking(|| tables.engine().scan((Unbounded, Unbounded), add)).ok()?;
             let is_current = status.leader.is_some() && status.applied == status.last;
             is_current.then(|| (group, (digest.finish(), tables.partitions())))

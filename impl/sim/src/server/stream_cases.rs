@@ -1,4 +1,4 @@
-//! Scripts about the age of stream records: their retention, and the wrong clocks that must not cut it short.
+//! Scripted tests of the retention of stream records. Wrong clocks must not shorten the retention.
 
 use super::cases::call_streams;
 use super::machine::{FIRST_SECOND, HOUR_MS, Role};
@@ -16,7 +16,8 @@ impl Case {
         reply.body
     }
 
-    /// Returns the first record from a start in the only shard of the table `small`, or null.
+    /// Returns the first record in the only shard of the table `small`, starting from the position
+    /// `start`. Returns null if there is none.
     pub(super) async fn first_record(&mut self, mut start: Value) -> Value {
         let streams = self.ask_streams("ListStreams", &json!({ "TableName": "small" })).await;
         let arn = &streams["Streams"][0]["StreamArn"];
@@ -30,7 +31,8 @@ impl Case {
         page["Records"][0]["dynamodb"].clone()
     }
 
-    /// Asserts with which item a reader without a checkpoint begins, on a node and on the router.
+    /// Asserts that a reader without a checkpoint begins with the item `id`, both on a node and on
+    /// the router.
     async fn assert_readers_begin_with(&mut self, id: Option<&str>) {
         let at_time =
             json!({ "ShardIteratorType": "AT_TIMESTAMP", "Timestamp": FIRST_SECOND - 60 });

@@ -1,5 +1,6 @@
-//! Keeps a machine's process running, as an init system and an operator would: it restarts the process, repairs a
-//! damaged node or a founder without a disk, and lets any other empty node join.
+//! Keeps a machine's process running, as an init system and an operator would. The supervisor
+//! restarts the process, repairs a damaged node or a founder that has lost its disk, and lets any
+//! other empty node join.
 
 use super::bucket::{ARCHIVE, EXPORTS};
 use super::exemptions::Exemption;
@@ -29,13 +30,15 @@ struct Supervisor {
     world: Rc<World>,
     machine: Rc<Machine>,
     needs_repair: bool,
-    /// The repair is not for damage, so the operator gives it up if it fails.
+    /// Whether the pending repair is of an undamaged node. The operator abandons such a repair if
+    /// it fails.
     is_repair_optional: bool,
-    /// Its configuration is that of a node which joins.
+    /// Whether the machine is configured as a joining node.
     joins: bool,
-    /// Its log is damaged, so it must not start.
+    /// Whether the node's log is damaged, so that the node must refuse to start.
     must_refuse: bool,
-    /// The cluster has refused its master key, so the operator has given it the new one.
+    /// Whether the operator has given the node the new master key, after the cluster refused the
+    /// old one.
     has_last_key: bool,
 }
 
@@ -61,7 +64,7 @@ pub(super) fn supervise(world: &Rc<World>, machine: Rc<Machine>) {
     tokio::task::spawn_local(supervisor.run());
 }
 
-/// The setting that names these machines as seeds.
+/// Returns the configuration line that names these machines as seeds.
 pub(super) fn as_seeds(machines: impl Iterator<Item = usize>) -> String {
     let seeds: Vec<_> = machines.map(|it| format!("{}:{PEER_PORT}", host_name(it))).collect();
     format!("join = {seeds:?}")
@@ -124,7 +127,8 @@ impl Supervisor {
         self.world.setup.keys.at(self.machine.number, now_ms)
     }
 
-    /// With `is_doomed` a crash is arranged, which is called off if the node gets through its start.
+    /// Returns the command that the machine runs next. `is_doomed` means that a crash is scheduled
+    /// during the start. The crash is canceled if the node finishes starting first.
     fn command(&self, is_doomed: bool) -> simulated::Command {
         let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
         let stopped = Rc::clone(&machine);
@@ -192,7 +196,7 @@ impl Supervisor {
              kv_timeout_ms = 1000\nkv_tombstone_grace = {KV_GRACE_SECONDS}\nkv_abandon_after = 8"
         ));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
-        // A string of JSON is also one of TOML.
+        // A JSON string is also a valid TOML string.
         let flight_dir =
             setup.flight_dir.as_ref().map(|it| serde_json::json!(it.to_string_lossy()));
         lines.extend(flight_dir.map(|it| format!("flight_dir = {it}")));
@@ -224,7 +228,8 @@ impl Supervisor {
             if founders.is_empty() {
                 founders.extend(self.world.nodes().into_iter().find(|it| it.number != number));
             }
-            // The only survivor of a disaster still names a node that is lost.
+            // The only survivor of a disaster has no running peer, so it names a lost node as its
+            // seed.
             if founders.is_empty() {
                 founders.extend(self.world.retired().into_iter().find(|it| it.number != number));
             }
@@ -266,7 +271,8 @@ impl Supervisor {
             _ if record.excuses(Exemption::Clone, machine.is_clone) => {
                 record.add("exit: a clone is refused", text.contains("is a copy of").into());
             }
-            // A clone that has started while this machine was down cannot be told from a node that has moved.
+            // The cluster may refuse the original, because a clone that started while this machine
+            // was down looks like the same node at a new address.
             Failure::Configuration(_)
                 if text.contains("is a copy of")
                     && record.excuses(Exemption::Clone, self.is_cloned()) => {}
@@ -300,7 +306,8 @@ impl Supervisor {
                     && !path.ends_with(BTREE_FILE) =>
             {
                 record.count("operator: deletion of an unencrypted store");
-                // If the disk fails, the node refuses again.
+                // Ignore errors. If the removal fails, the node refuses to start again, and the
+                // removal is retried.
                 let _ = self.files().remove_directory(Path::new(path));
             }
             // Only a node that has missed the change of the key may be refused, and only once.
@@ -337,7 +344,7 @@ impl Supervisor {
         }
     }
 
-    /// Whether a clone of this machine has run.
+    /// Returns whether a clone of this machine has run.
     fn is_cloned(&self) -> bool {
         self.world.cloned.get() == Some(self.machine.position)
     }
@@ -360,7 +367,8 @@ impl Supervisor {
         let disk = machine.disk.borrow().clone();
         if ending == Ending::PowerLoss {
             let mut random = machine.random.borrow_mut();
-            // The disk keeps nothing, the beginning of what was unsynced, or any part of it.
+            // The disk keeps none of the unsynced writes, only their beginning, or a random part of
+            // them.
             let (mode, mut is_first) = (random.below(3), true);
             let loss =
                 disk.lose_power(&mut |options| match (mode, std::mem::take(&mut is_first)) {
@@ -406,13 +414,15 @@ impl Supervisor {
         }
     }
 
-    /// Flips a bit of a record before the last commit. Damage to that one looks like a torn write.
+    /// Flips a bit in a log record before the last group commit. Damage to the last commit would
+    /// look like a torn write.
     fn damage_log(&self, disk: &SimulatedDisk) -> Option<()> {
         let segment_length = self.world.setup.limits[&Limit::Segment] as u64;
         let recovered = self.machine.read_log(segment_length)?;
         let mut records: Vec<_> =
             recovered.records().flatten().map(|it| (it.lsn.0, it.payload.len())).collect();
-        // Each commit begins at a block. So does an occasional record within one, hence the margin.
+        // Each commit begins at a block boundary. A record within a commit occasionally does too,
+        // so go back a few boundaries to be safe.
         let last_commit =
             records.iter().map(|it| it.0).rev().filter(|it| it % BLOCK_LENGTH == 0).nth(3)?;
         records.retain(|it| it.0 < last_commit);
@@ -423,7 +433,8 @@ impl Supervisor {
         Some(())
     }
 
-    /// Flips bits of the store. Most of its file is unused, so they are bits of bytes that are not zero.
+    /// Flips bits in the store's file. Most of the file is unused, so only nonzero bytes are
+    /// chosen.
     fn damage_store(&self, disk: &SimulatedDisk) -> Option<()> {
         let names = [BTREE_FILE, ENCRYPTED_FILE].map(|it| format!("{DATA}/{it}"));
         let name = names.into_iter().find(|it| disk.open(it).is_ok())?;

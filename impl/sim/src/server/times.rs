@@ -1,4 +1,4 @@
-//! What the simulator knows about the clocks of a cluster, and the checks of the times in log entries.
+//! Tracks what has happened to the clocks of a cluster, and checks the timestamps in log entries.
 //!
 //! * `CLOCK` a command carries a time between the beginning of the run and the present;
 //! * `EXPIRY-2` no item expires before its time, whatever the clocks have shown.
@@ -11,41 +11,43 @@ use ringleader_core::host::GroupId;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
-/// A node's time is at most this far beyond the clocks, without their steps. It may go by a reading of a peer's clock,
-/// and drift on from there.
+/// How far a node's time may be outside the range of the clocks, ignoring their steps. A node may
+/// use a reading of a peer's clock, and drift further from there.
 const ERROR_MS: u64 = 4 * READING_ERROR_MS.unsigned_abs();
 
-/// What a believed step has dated gets the right time within so long after the last fault.
+/// The time after the last fault within which data that was timestamped under an accepted clock
+/// step gets the right time again.
 const REDATING_MS: u64 = 10_000;
 
 const STREAM_RETENTION_MS: u64 = 86_400_000;
 
-/// The beginning of what a node logs when it follows a gap in time with doubt, and the name of that event.
+/// The start of the message that a node logs when a jump in time begins a hold-down period, and the
+/// name of that event.
 pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
 
-/// The event at which enough days pass to end any doubt.
+/// The event at which the simulation skips enough days to end any hold-down period.
 pub(super) const DOUBT_ENDS: &str = "operator: a wait for the end of a doubt";
 
-/// What has happened to the clocks. All times are virtual.
+/// The history of the clock faults in a run. All times are virtual.
 #[derive(Default)]
 pub(super) struct Times {
-    /// When a clock was set, and whether most clocks were.
+    /// The periods during which a clock was stepped, each with whether most clocks were stepped.
     steps: RefCell<Vec<(Range<u64>, bool)>>,
-    /// When a process has started, apart from those that began the run.
+    /// The times at which processes started, except for the starts at the beginning of the run.
     starts: RefCell<Vec<u64>>,
-    /// From a disaster until the cluster has settled.
+    /// The period from a disaster until the cluster has settled.
     pub(super) disaster: RefCell<Option<Range<u64>>>,
-    /// When days first passed.
+    /// The time of the first jump of days.
     pub(super) first_skip_ms: Cell<Option<u64>>,
 }
 
-/// The times in a new log entry.
+/// The timestamps in a new log entry.
 pub(super) struct Dated {
     pub(super) group: GroupId,
     pub(super) unix_ms: u64,
-    /// The latest second among the items that it lets expire.
+    /// The latest expiry time, in seconds, among the items that the entry expires.
     pub(super) expired_second: Option<u64>,
-    /// Whether it removes old stream records.
+    /// Whether the entry removes old stream records.
     pub(super) is_trim: bool,
 }
 
@@ -59,19 +61,20 @@ impl World {
         self.times.starts.borrow_mut().extend(Some(self.record.now_ms()).filter(|&it| it > 0));
     }
 
-    /// Whether a process has started after a virtual time.
+    /// Returns whether any process has started after the virtual time `at_ms`.
     pub(super) fn has_started_after(&self, at_ms: u64) -> bool {
         self.times.starts.borrow().last().is_some_and(|&it| it > at_ms)
     }
 
-    /// Whether any clock was set between two virtual times, or shortly before.
+    /// Returns whether any clock was stepped between two virtual times, or shortly before.
     pub(super) fn had_step(&self, from_ms: u64, until_ms: u64) -> bool {
         let steps = self.times.steps.borrow();
         steps.iter().any(|(it, _)| it.start <= until_ms && from_ms < it.end + CLOCK_SETTLING_MS)
     }
 
-    /// Returns when the cluster may have gone by a wrong time. A running node follows a step only after two minutes,
-    /// so most clocks must have been set, and a process must have made its first comparison meanwhile.
+    /// Returns the period in which the cluster may have used a wrong time, if any. A running node
+    /// accepts a step only after two minutes. A wrong time therefore requires that most clocks were
+    /// stepped, and that a new process made its first clock comparison meanwhile.
     pub(super) fn wrong_time(&self) -> Option<Range<u64>> {
         let (step, _) = self.times.steps.borrow().iter().find(|it| it.1)?.clone();
         let is_inside = |&at: &u64| step.start < at + CLOCK_SETTLING_MS && at <= step.end;
@@ -87,17 +90,20 @@ impl World {
         has_start.then(|| step.start..end_ms.saturating_add(CLOCK_SETTLING_MS))
     }
 
-    /// Whether the cluster may have gone by a wrong time at any point between two virtual times.
+    /// Returns whether the cluster may have used a wrong time at any point between two virtual
+    /// times.
     pub(super) fn had_wrong_time(&self, from_ms: u64, until_ms: u64) -> bool {
         self.wrong_time().is_some_and(|it| it.start <= until_ms && from_ms < it.end)
     }
 
-    /// Whether something that a wrong time has dated may still have had that date at or after a virtual time.
+    /// Returns whether any data may still have had a wrong timestamp at or after the virtual time
+    /// `from_ms`.
     pub(super) fn was_misdated_since(&self, from_ms: u64) -> bool {
         self.wrong_time().is_some_and(|it| from_ms < it.end.max(self.calm_ms() + REDATING_MS))
     }
 
-    /// Whether the cluster may doubt a jump, and let nothing expire by it. Only a process that starts sees a jump.
+    /// Returns whether the cluster may be in a hold-down period, in which nothing expires because
+    /// of a jump in time. Only a process that starts can detect such a jump.
     pub(super) fn has_doubted(&self) -> bool {
         let is_started_after =
             |skip_ms| self.times.starts.borrow().iter().any(|at| at + CLOCK_SETTLING_MS > skip_ms);
@@ -106,7 +112,8 @@ impl World {
         has_cause && self.record.count_of(JUMPED.1) > 0 && self.record.count_of(DOUBT_ENDS) == 0
     }
 
-    /// What the slowest and the fastest clock would show if no fault had set them, in milliseconds since 1970.
+    /// Returns what the slowest and the fastest clock would show if no fault had stepped them, in
+    /// milliseconds since 1970.
     pub(super) fn clock_range_ms(&self) -> (u64, u64) {
         let all = self.machines().into_iter().chain(self.retired());
         let times = all.map(|it| it.clock.borrow().unset_time().as_millis());
@@ -114,7 +121,8 @@ impl World {
         (least.try_into().unwrap_or(u64::MAX), most.try_into().unwrap_or(u64::MAX))
     }
 
-    /// No node that goes by the right time has reached this one, in milliseconds since 1970.
+    /// Returns an upper bound on the time of any node that uses the right time, in milliseconds
+    /// since 1970.
     pub(super) fn latest_ms(&self) -> u64 {
         self.clock_range_ms().1 + ERROR_MS
     }

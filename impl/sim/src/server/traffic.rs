@@ -10,10 +10,12 @@ use ringleader_wire::Command;
 use ringleader_wire::record::entry_length;
 use std::collections::BTreeMap;
 
-/// A shorter entry may be repeated with every heartbeat.
+/// The size from which an entry counts as large. A smaller entry may be resent with every
+/// heartbeat.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// An entry may travel in a probe, and again in the stream that follows the probe.
+/// How often an entry may be sent per replication attempt: once in a probe, and once in the stream
+/// that follows the probe.
 const COPIES_PER_ATTEMPT: u32 = 2;
 
 /// The traffic between the leader of one term and one replica.
@@ -69,7 +71,8 @@ mod tests {
     use ringleader_node::system::Limit;
     use serde_json::json;
 
-    /// The 48 MB exceed what the leader keeps in memory, so the first of them come from its disk.
+    /// The follower misses 48 MB, which is more than the leader keeps in memory. The first entries
+    /// therefore come from the leader's disk.
     #[test]
     fn a_follower_catches_up_on_large_items_without_a_loss() {
         let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;

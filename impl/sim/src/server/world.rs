@@ -1,4 +1,4 @@
-//! What all tasks of a run share.
+//! The state that all tasks of a run share.
 
 use super::bucket::ObjectStore;
 use super::machine::{FIRST_SECOND, Machine, Role};
@@ -18,10 +18,11 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The error with which a node reads a peer's clock: half of the longest round trip that it accepts.
+/// The largest error when a node reads a peer's clock. It is half of the longest round trip that
+/// the node accepts.
 pub(super) const READING_ERROR_MS: i64 = 500;
 
-/// A cluster has leaders again within this time after a fault.
+/// The time after a fault within which a cluster has leaders again.
 pub(super) const RECOVERY_MS: u64 = 4_000;
 
 /// The machines and the network of a run.
@@ -32,48 +33,52 @@ pub(super) struct World {
     pub(super) objects: Rc<ObjectStore>,
     pub(super) raft: RefCell<Raft>,
     machines: RefCell<Vec<Rc<Machine>>>,
-    /// In a run with several regions, they have the machines.
+    /// The worlds of the regions, in a multi-region run. The machines then belong to those worlds
+    /// and not to this one.
     regions: RefCell<Vec<Rc<Self>>>,
-    /// The virtual time of each moment, without and with the days that have passed. Moments number invocations and
-    /// returns from 1, so that no two are equal.
+    /// The virtual time of each moment, first without and then with the skipped days. A *moment* is
+    /// a logical time. Moments number invocations and returns from 1, so that no two are equal.
     moments: RefCell<Vec<(u64, u64)>>,
     /// The time that has passed while all machines were suspended, and the moment at which that last happened.
     pub(super) skipped: Cell<(u64, u64)>,
     pub(super) times: Times,
     pub(super) mishaps: Rc<Mishaps>,
-    /// Each client of items holds a clone while it has operations left.
+    /// A counter of the active clients. Each client of items holds a clone of this `Rc` while it
+    /// has operations left.
     pub(super) at_work: Rc<()>,
     /// The id of every store that has run.
     pub(super) store_ids: RefCell<BTreeSet<u64>>,
     /// Whether a disaster has struck, so that founders may be gone.
     pub(super) has_rewound: Cell<bool>,
-    /// The position of the machine whose clone has started, because the original did not answer.
+    /// The position of the machine whose clone was able to start because the original did not
+    /// answer.
     pub(super) cloned: Cell<Option<usize>>,
-    /// The impairment that lasts until the sound machines have served.
+    /// The impairment that lasts until the healthy machines have served requests.
     pub(super) lasting: RefCell<Option<Lasting>>,
-    /// The least and the most by which any clock has been ahead, apart from steps.
+    /// The smallest and the largest skew that any clock has had, ignoring steps.
     skews_ms: Cell<(i64, i64)>,
     /// The moments at which a node has lost its data.
     pub(super) losses: RefCell<Vec<u64>>,
-    /// By their ids, the tables whose deletion no client has begun, and whether the same holds for all their indexes.
+    /// The ids of the tables that no client has begun to delete. Each value says whether no client
+    /// has begun to delete any of the table's indexes either.
     pub(super) wanted_tables: RefCell<BTreeMap<String, bool>>,
     /// When a client last changed a table. The maps of the table may be outdated from then on.
     pub(super) table_changed_ms: Cell<Option<u64>>,
     /// The values that the operator has given to settings of the cluster.
     pub(super) settings: RefCell<BTreeMap<&'static str, u64>>,
-    /// Until when a pause or a slow disk may have held a request back.
+    /// The time until which a pause or a slow disk may have delayed a request.
     pub(super) delayed_until_ms: Cell<u64>,
-    /// Until when a fault has made replicas lag.
+    /// The time until which a fault has made replicas lag.
     pub(super) lagged_until_ms: Cell<u64>,
-    /// Until when the faults that have struck so far last, apart from a lasting one.
+    /// The time at which the faults injected so far end, not counting a lasting impairment.
     pub(super) faults_until_ms: Cell<u64>,
-    /// The drains that the operator has begun and not seen to the end.
+    /// The number of drains that the operator has begun and that have not finished.
     pub(super) drains: Cell<u32>,
 }
 
 /// An impairment that does not end by itself.
 pub(super) struct Lasting {
-    /// The machine that need not serve.
+    /// The impaired machine, which is not required to serve requests.
     pub(super) unsound: Option<usize>,
     pub(super) end: Box<dyn FnOnce()>,
 }
@@ -143,22 +148,22 @@ impl World {
         machine
     }
 
-    /// How many machines there have been.
+    /// Returns the number of machines that have been added, including retired machines.
     pub(super) fn machine_count(&self) -> usize {
         self.machines.borrow().len()
     }
 
-    /// The machines that are not switched off for good.
+    /// Returns the machines that are not permanently switched off.
     pub(super) fn machines(&self) -> Vec<Rc<Machine>> {
         self.machines.borrow().iter().filter(|it| !it.is_retired.get()).cloned().collect()
     }
 
-    /// The machines that are switched off for good.
+    /// Returns the machines that are permanently switched off.
     pub(super) fn retired(&self) -> Vec<Rc<Machine>> {
         self.machines.borrow().iter().filter(|it| it.is_retired.get()).cloned().collect()
     }
 
-    /// The machines that hold data, and are not switched off for good.
+    /// Returns the machines that hold data, and are not permanently switched off.
     pub(super) fn nodes(&self) -> Vec<Rc<Machine>> {
         self.machines().into_iter().filter(|it| it.role != Role::Router).collect()
     }
@@ -183,14 +188,16 @@ impl World {
         machine.clock.borrow_mut().set_rate(rate_ppm);
     }
 
-    /// Before the first moment no node's checked clock had reached a time of day, and after the second all had passed it.
+    /// Returns two moments that bracket the wall-clock time `unix_ms`. Before the first moment, no
+    /// node's checked clock had reached that time. After the second, all had passed it.
     pub(super) fn moments_around(&self, unix_ms: u64) -> (u64, u64) {
         let (least, most) = self.skews_ms.get();
         let until = |skew_ms| {
             let at_ms = unix_ms.saturating_sub_signed(skew_ms).saturating_sub(FIRST_SECOND * 1_000);
             self.moments.borrow().partition_point(|it| it.1 <= at_ms) as u64
         };
-        // A node whose clock is set reads those of its peers, and drifts on from there. Any clock is rounded.
+        // A node whose clock is stepped relies on its peers' clocks, and drifts further from there.
+        // Without a step, allow only 1 ms for rounding.
         let widest = READING_ERROR_MS + most - least;
         let [from_ms, until_ms] =
             [most + widest, least - widest].map(|it| self.ms_of(until(it)).unwrap_or(0));
@@ -198,24 +205,24 @@ impl World {
         (until(most + error), until(least - error))
     }
 
-    /// The true time of day, in seconds since 1970.
+    /// Returns the true wall-clock time, in seconds since 1970.
     pub(super) fn unix_seconds(&self) -> u64 {
         FIRST_SECOND + self.true_ms() / 1_000
     }
 
-    /// The time since the run began, with the days that have passed.
+    /// Returns the time since the run began, including the skipped days.
     pub(super) fn true_ms(&self) -> u64 {
         self.record.now_ms() + self.skipped.get().0
     }
 
-    /// Until when the faults that have struck so far are in force.
+    /// Returns the time until which the faults injected so far are active.
     pub(super) fn calm_ms(&self) -> u64 {
         let is_impaired = self.lasting.borrow().is_some() || self.drains.get() > 0;
         let least_ms = if is_impaired { self.record.now_ms() } else { 0 };
         self.faults_until_ms.get().max(self.delayed_until_ms.get()).max(least_ms)
     }
 
-    /// Whether a disaster has struck, and the tables from before it still exist.
+    /// Returns whether a disaster has struck, and the tables from before it still exist.
     pub(super) fn is_in_disaster(&self) -> bool {
         self.has_rewound.get() && self.record.count_of(super::disaster::OVER) == 0
     }
@@ -230,13 +237,14 @@ impl World {
         self.skipped.set((self.skipped.get().0 + skipped_ms, self.next_moment()));
     }
 
-    /// Whether the clocks may have jumped since a moment, so that something may have expired.
+    /// Returns whether the clocks may have jumped since `moment`, so that something may have
+    /// expired.
     pub(super) fn has_jumped_since(&self, moment: u64) -> bool {
         self.skipped.get().1 >= moment
     }
 
-    /// Whether the cluster can do without any one node: three nodes hold the control group, and every group has three
-    /// voters.
+    /// Returns whether the cluster can do without any single node. That requires three nodes in the
+    /// control group, and three voters in every group.
     pub(super) fn has_formed(&self) -> bool {
         let holds =
             |it: &&Rc<Machine>| it.node().is_some_and(|it| it.leader(GroupId::CONTROL).is_some());
@@ -269,7 +277,8 @@ impl World {
         self.losses.borrow_mut().push(self.next_moment());
     }
 
-    /// Adds the figures of a node's store to the counts, when its process or the run ends.
+    /// Adds the statistics of a node's store to the counts. This is called when the node's process
+    /// or the run ends.
     pub(super) fn count_store(&self, machine: &Machine) {
         if let Some(stats) = machine.node().and_then(|node| node.store().map(Store::stats)) {
             self.record.add("store: flushes", stats.flushes);

@@ -1,4 +1,4 @@
-//! The hot-partition story, and the bound on admission under crashes.
+//! Tests the hot-partition demonstration, and the bound on admission under crashes.
 
 use ringleader_core::admission::Mode;
 use ringleader_sim::admission::{Scenario, Story, run};

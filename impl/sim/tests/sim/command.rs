@@ -1,4 +1,4 @@
-//! The program: exit codes, the JSON document, what it prints.
+//! Tests the `simulate` program: its exit codes, its JSON document and its text output.
 
 use ringleader_wire::full_recording::{Event, Reader};
 use serde_json::Value;

@@ -1,4 +1,5 @@
-//! An application's state machine passes under faults, and each kind of flaw in one is found.
+//! Tests that a correct application state machine passes under faults, and that the simulator finds
+//! each kind of flaw in a faulty one.
 
 use ringleader_replica::embed::{BoxError, StateMachine};
 use ringleader_sim::embed::{self, Coverage, Failure};
@@ -8,11 +9,11 @@ use std::hash::{BuildHasher, RandomState};
 enum Flaw {
     #[default]
     None,
-    /// It adds a random number now and then, and does not show that in its answer.
+    /// The machine occasionally adds a random number, which its answer does not show.
     Random,
-    /// Its snapshot lacks the last amount, which no query shows.
+    /// The machine's snapshot lacks the last amount, which no query shows.
     ForgetsField,
-    /// Its `restore` adds to the state instead of replacing it.
+    /// The machine's `restore` adds to the state instead of replacing it.
     KeepsOldState,
     Panics,
 }

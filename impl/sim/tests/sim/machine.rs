@@ -1,4 +1,5 @@
-//! The simulator keeps the contract with a machine that is not the group, and notices one that is wrong.
+//! Tests that the simulator honors the machine contract for a machine other than the Raft group,
+//! and that it detects a faulty machine.
 
 use crate::tickets::{Flaw, Source, Ticket, Tickets};
 use ringleader_core::ids::{ReplicaId, RequestId};
@@ -77,7 +78,7 @@ fn no_ticket_is_handed_out_twice_under_any_fault() {
 
 #[test]
 fn timers_make_up_for_lost_messages() {
-    // So long that no request is still open at the end.
+    // Run for long enough that no request is still pending at the end.
     let settings = Settings { crashes: 0, span: 1_000_000_000, ..Settings::default() };
     let outcome = run(&Office { settings, ..Office::default() }, 1);
     assert!(outcome.faults[FaultKind::Loss] > 0);

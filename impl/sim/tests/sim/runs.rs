@@ -7,7 +7,7 @@ use ringleader_trace::{Trace, diagram};
 
 const SMALL: Size = Size { operations: 120, faults: 6 };
 
-/// One log of two is damaged: nobody can be healed, and the run says so.
+/// Returns a plan that must fail. One of only two logs is damaged, so no quorum can be healed.
 fn hopeless(seed: u64) -> Plan {
     let mut plan = Plan::of_seed(seed, SMALL);
     (plan.nodes, plan.spares) = (2, 0);
@@ -41,7 +41,7 @@ fn a_batch_of_seeds_holds_and_most_faults_came() {
         sum.add(&report);
     }
     assert!(sum.operations_least >= 120 && sum.terms > 300, "{sum:?}");
-    // `cargo sim --seeds 500` demands every kind.
+    // `cargo sim --seeds 500` requires that every kind of fault occurs.
     assert!(sum.trims > 20 && sum.snapshots > 4 && sum.changes > 40, "{sum:?}");
     assert!(sum.repairs > 4 && sum.pulls > 4, "{sum:?}");
     let missing: Vec<FaultKind> = sum.faults.missing().collect();

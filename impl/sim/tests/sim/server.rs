@@ -25,7 +25,8 @@ fn the_earlier_entry_runs_transactions_on_a_table_that_splits() {
     }
 }
 
-/// Other tests hold these references against the running server.
+/// Compares the workload with the reference pages. Other tests check those pages against the
+/// running server.
 #[test]
 fn every_served_operation_is_in_the_workload() {
     let reference = |name: &str| {

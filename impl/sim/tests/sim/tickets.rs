@@ -1,12 +1,13 @@
-//! A machine that uses the whole contract, for the tests of simulator and node: each node hands out
-//! numbered tickets and never the same one twice, also across crashes.
+//! A state machine that uses the whole machine contract, for the tests of the simulator and of the
+//! node. Each node hands out numbered tickets, and never hands out the same ticket twice, even
+//! across crashes.
 
 use ringleader_core::ids::{IoNumber, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a machine gets wrong on purpose.
+/// A deliberate bug in the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(dead_code, reason = "not every test needs every flaw")]
 pub(crate) enum Flaw {
@@ -18,7 +19,7 @@ pub(crate) enum Flaw {
     Halts,
 }
 
-/// Who handed it out, and its number there.
+/// A ticket: the node that handed it out, and its number on that node.
 pub(crate) type Ticket = (ReplicaId, u64);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,9 +31,9 @@ pub(crate) enum Said {
 /// Where a ticket is to come from.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source {
-    /// This node, without a message.
+    /// The ticket comes from this node, without any message.
     Here,
-    /// The node that the host names.
+    /// The ticket comes from the node that the host names.
     Named,
 }
 
@@ -41,12 +42,13 @@ pub(crate) struct Tickets {
     flaw: Option<Flaw>,
     issued: u64,
     io: IoNumber,
-    /// Whom each open request asks, whenever its timer fires.
+    /// The node that each pending request is sent to whenever its timer fires.
     open: BTreeMap<RequestId, ReplicaId>,
 }
 
 impl Tickets {
-    /// Writes down that one more ticket is gone, and says what to wait for: nothing, with the flaw `early`.
+    /// Records that one more ticket has been issued, and returns the write to wait for. If the
+    /// machine has the flaw `early`, there is no write to wait for.
     fn issue(&mut self, early: Flaw, effects: &mut Effects<Self>) -> IoNumber {
         self.issued += 1;
         self.io.0 += 1 + u64::from(self.flaw == Some(Flaw::SkipsAWrite));

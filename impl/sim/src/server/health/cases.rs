@@ -1,4 +1,4 @@
-//! Scripts for the health routes.
+//! Scripted tests of the health routes.
 
 use super::{assert_remedy, get, may_stop};
 use crate::server::cases::{call, create_orders, isolate, on_founders, served};
@@ -29,7 +29,7 @@ async fn await_ready(client: &mut Connections, machine: usize) {
     panic!("machine {machine} is not ready: {}", health(client, machine).await);
 }
 
-/// A client of founders that are ready.
+/// Waits until all founders are ready, and returns a client.
 async fn client_of(world: &Rc<World>) -> Connections {
     let mut client = Connections::new(world, "client".to_owned());
     for founder in 0..FOUNDERS {
@@ -42,7 +42,7 @@ fn machine(world: &World, number: usize) -> Rc<Machine> {
     world.machines().into_iter().find(|it| it.number == number).unwrap()
 }
 
-/// A founder other than the first that does not lead the control group.
+/// Returns a founder that is neither the first founder nor the leader of the control group.
 fn follower(world: &World) -> usize {
     let leader = machine(world, 0).node().unwrap().leader(GroupId::CONTROL);
     if leader == Some(NodeId(1)) { 2 } else { 1 }
@@ -79,7 +79,7 @@ fn a_replica_that_misses_writes_is_no_copy() {
         let leader = node.leader(GroupId(0)).unwrap();
         let leading = usize::try_from(leader.0).unwrap();
         let behind = if leading == 1 { 2 } else { 1 };
-        // The third node reaches both.
+        // Ask the third node, which can reach both the leader and the lagging follower.
         let asked = FOUNDERS - leading - behind;
         world.network.cut(&[(leading, behind)], true);
         put_order(client, "a").await;
@@ -131,7 +131,7 @@ fn two_founders_of_three_become_ready() {
     });
 }
 
-/// Destroys one node after the other, each as soon as the replacement of the one before is ready.
+/// Destroys nodes one after another, each as soon as the previous node's replacement is ready.
 fn roll_out(has_ring: bool) {
     on_founders(move |world| async move {
         let client = &mut client_of(&world).await;
@@ -152,7 +152,7 @@ fn roll_out(has_ring: bool) {
                 supervisor::start(&world, Role::Joiner);
             }
             world.record.watch("log: joined the cluster").await.unwrap();
-            // A restart does not make the new store an old one.
+            // The store must still count as new after a restart.
             sleep_ms(700).await;
             assert!(machine(&world, new).end(Ending::Stop, 50, Sequel::Restart));
             sleep_ms(200).await;
@@ -205,7 +205,7 @@ async fn put_large_order(client: &mut Connections, machine: usize) -> Option<u16
     client.native(machine, "PutItem", put.as_bytes()).await.map(|it| it.status)
 }
 
-/// A client of three founders and a router, with the table `orders`.
+/// Starts a router next to the three founders, creates the table `orders`, and returns a client.
 async fn client_with_router(world: &Rc<World>) -> Connections {
     let mut client = client_of(world).await;
     supervisor::start(world, Role::Router);

@@ -1,9 +1,12 @@
-//! What eventually consistent reads promise at one process, in a session, and through a router's cache.
+//! Checks the guarantees of eventually consistent reads at one process, in a session, and through a
+//! router's cache.
 //!
-//! * `MONOTONIC` a read of an item is not older than an earlier one at the same process;
+//! * `MONOTONIC` a read of an item is not older than an earlier read at the same process;
 //! * `TOKEN-1` a read in a session is not older than what the session has written or read;
-//! * `CACHE-1` a read through the cache is not older than a write that the same router has acknowledged;
-//! * `CACHE-3` nor than any write that was acknowledged a TTL before.
+//! * `CACHE-1` a read through the cache is not older than a write that the same router has
+//!   acknowledged;
+//! * `CACHE-3` a read through the cache is not older than any write that was acknowledged at least
+//!   a TTL earlier.
 //!
 //! One value counts as older than another if every write of it had returned before any write of the other began.
 
@@ -25,18 +28,20 @@ pub(in crate::server) struct Origin {
     pub(in crate::server) session: Option<usize>,
     /// Whether a router with a cache has answered it.
     pub(in crate::server) is_cached: bool,
-    /// Such a read lags behind its table.
+    /// Whether the request read a global index, which may lag behind its table.
     pub(in crate::server) is_of_global_index: bool,
-    /// Where an item was read without a session and without a cache.
+    /// The process that served the read, if an item was read without a session and without a cache.
     pub(in crate::server) stretch: Option<Stretch>,
-    /// How many lapses that machine had logged when the request was sent, and when it had returned.
+    /// How many lapses of its read floor the machine had logged when the request was sent, and when
+    /// it returned.
     pub(in crate::server) lapses: (u64, u64),
     pub(in crate::server) sent_ms: u64,
-    /// Until when the faults and the changes of tables from before its answer could cause a lapse.
+    /// The time until which a lapse could be caused by the faults and table changes that preceded
+    /// the response.
     pub(in crate::server) calm_ms: u64,
 }
 
-/// A time in which a machine runs the same process.
+/// Identifies one process of a machine, by the number of exits that preceded it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) struct Stretch {
     pub(in crate::server) machine: usize,
@@ -49,7 +54,8 @@ struct Seen<'a> {
     returned: u64,
     access: Access,
     origin: Origin,
-    /// When the earliest write of its value began, and when the latest returned.
+    /// The moments at which the earliest write of this value began, and at which the latest such
+    /// write returned.
     written: (u64, u64),
 }
 
@@ -66,7 +72,9 @@ impl History {
         self.origins.insert(returned, origin);
     }
 
-    /// `has_expired` says whether a TTL has certainly passed between two moments. `count` gets [`FRESHNESS_EVENTS`].
+    /// Checks the properties listed in the module's documentation. `has_expired` returns whether a
+    /// TTL has certainly passed between two moments. `count` is called with the
+    /// [`FRESHNESS_EVENTS`] that occur.
     pub(in crate::server) fn check_freshness(
         &self,
         has_expired: impl Fn(u64, u64) -> bool,
@@ -160,7 +168,8 @@ impl History {
 mod tests {
     use super::*;
 
-    /// Version 1 and version 2 are written in turn, and then a read finds version 1.
+    /// Returns the property that is violated, if any, when versions 1 and 2 are written in turn and
+    /// a read then finds version 1.
     fn verdict(write: Origin, read: Origin, ttl: u64) -> Option<String> {
         let (mut history, key) = (History::default(), Key { table: 0, partition: 0, sort: 0 });
         for (invoked, level, access, origin) in [

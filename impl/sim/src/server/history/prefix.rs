@@ -1,31 +1,35 @@
 //! Checks that a restore or an export shows a prefix of a serial order of the writes.
 //!
-//! Writes of different items are dated by different clocks, so that order need not be the one of real time, and the
-//! snapshot is no linearizable read. The check collects the operations that the prefix must hold: those that were
-//! acknowledged in time, those whose values it shows, and all that precede one of these on some item. None of them may
-//! have replaced a value that it shows.
+//! Writes to different items get their timestamps from different clocks. The serial order therefore
+//! need not match real time, and the snapshot is not a linearizable read.
+//!
+//! The check collects the operations that the prefix must contain: those that were acknowledged in
+//! time, those whose values the snapshot shows, and all that precede any of these on some item.
+//! None of these operations may have replaced a value that the snapshot shows.
 
 use super::{Access, History, Key, Level};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The items of some tables, as the archive has given them back.
+/// The items of some tables, as restored or exported from the archive.
 pub(in crate::server) struct Snapshot {
     pub(in crate::server) tables: Vec<usize>,
     pub(in crate::server) values: BTreeMap<Key, u64>,
-    /// It holds every write that returned before the first moment, and none that was invoked after the second.
+    /// Two moments that bound the snapshot. It contains every write that returned before the first,
+    /// and no write that was invoked after the second.
     pub(in crate::server) span: (u64, u64),
 }
 
-/// What an operation that writes has done with one item.
+/// A writing operation's access to one item.
 struct Touch {
     /// The operation's position in the history.
     operation: usize,
     access: Access,
-    /// It had taken effect at this moment, which is `u64::MAX` if it may never have.
+    /// A moment by which the operation had taken effect, or `u64::MAX` if it may never have.
     done_by: u64,
-    /// No other write had followed it at this moment.
+    /// A moment at which no other write had yet followed this one.
     last_until: u64,
-    /// The operations that have read its value, if no other has written that.
+    /// The operations that have read this write's value, provided that no other write has the same
+    /// value.
     readers: Vec<usize>,
 }
 
@@ -34,7 +38,7 @@ impl Touch {
         matches!(self.access, Access::Write(_))
     }
 
-    /// Whether it has come first, given that the other has taken effect.
+    /// Returns whether this access came before `other`, assuming that `other` has taken effect.
     fn precedes(&self, other: &Self, history: &History) -> bool {
         let is_earlier = match (self.writes(), other.writes()) {
             (true, _) => self.done_by < other.last_until || self.readers.contains(&other.operation),
@@ -46,8 +50,8 @@ impl Touch {
 }
 
 impl History {
-    /// Says what is wrong with a snapshot, if anything is. A write that begins or ends at a moment which `is_undated`
-    /// may have got any time.
+    /// Checks a snapshot, and describes what is wrong with it, if anything. If `is_undated` is true
+    /// for the moment at which a write began or ended, that write may have any timestamp.
     pub(in crate::server) fn check_prefix(
         &self,
         snapshot: &Snapshot,
@@ -108,7 +112,8 @@ impl History {
         }
     }
 
-    /// When an operation returned, or `u64::MAX` if it is not known to have reached this table.
+    /// Returns the moment at which an operation returned, or `u64::MAX` if the operation is not
+    /// known to have reached this table.
     fn acknowledged(&self, operation: usize, table: usize) -> u64 {
         let end = self.gone.get(&table).or(self.ends.get(&table)).copied().unwrap_or(u64::MAX);
         self.operations[operation].returned.filter(|&it| it < end).unwrap_or(u64::MAX)
@@ -131,7 +136,7 @@ impl History {
                 }
             }
         }
-        // Reads order the writes that overlap, and those of unknown outcome.
+        // Use the reads to order overlapping writes and writes of unknown outcome.
         for (key, write, read) in reads {
             let mut sources =
                 items.entry(key).or_default().iter_mut().filter(|it| it.access == write);

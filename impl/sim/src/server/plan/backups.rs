@@ -1,29 +1,30 @@
-//! What a seed with backups adds to its plan. It draws from a generator of its own.
+//! Adds backups to the plan of a seed. These choices come from a separate random generator.
 
 use super::{CLIENTS, Change, FIRST_OPERATION_MS, Fault, Kind, Plan, Theme};
 use super::{PlannedFault, PlannedOperation, Preset};
 use crate::random::Random;
 use ringleader_node::system::Limit;
 
-/// The clients that make backups, restores, exports and imports.
+/// The number of clients that make backups, restores, exports and imports.
 pub(super) const BACKUP_CLIENTS: usize = 2;
 
-/// No run fills a journal of this size.
+/// A journal size that no run can fill.
 pub(in crate::server) const AMPLE_BACKLOG_BYTES: u64 = 1 << 30;
 
-/// A drill has mostly taken its copy of the archive within this time, which has so many extra transactions.
+/// The time within which a drill has usually taken its copy of the archive. `DRILL_TRANSACTIONS`
+/// extra transactions are planned during that time.
 const DRILL_MS: u64 = 5_500;
 const DRILL_TRANSACTIONS: usize = 16;
 
-/// What such a client does in one operation.
+/// One operation of a backup client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) enum Job {
     /// Makes a backup, restores it, and may delete it.
     OnDemand,
     Restore,
-    /// Exports two times, and may export the changes between them.
+    /// Exports a table at two points in time, and may export the changes between them.
     Export,
-    /// Exports a time, and imports that.
+    /// Exports a table at one point in time, and imports that export.
     Import,
     /// Backs up a new table of Dynamo mode, and restores it.
     Kv,
@@ -32,12 +33,12 @@ pub(in crate::server) enum Job {
 }
 
 impl Plan {
-    /// Gives about a third of all seeds an archive, jobs, and faults that strike those.
+    /// Gives about a third of all seeds an archive, backup jobs, and faults that are aimed at both.
     pub(super) fn add_backups(&mut self, preset: Preset, end_ms: u64) {
         use Job::{Export, Import, OnDemand, Restore};
         let (random, setup) = (&mut Random::fork(self.setup.seed, 9), &mut self.setup);
         let fifths = match setup.theme {
-            // Much of what depends on the time is in the archive.
+            // Much of the time-dependent logic is in the archive.
             Theme::Around(Fault::ClockSteps | Fault::DaysPass) => 4,
             _ if setup.second_theme.is_some() => 3,
             Theme::Errors => 3,
@@ -53,7 +54,8 @@ impl Plan {
         if matches!(setup.theme, Theme::Large | Theme::Wide) {
             setup.limits.insert(Limit::ArchiveFile, 1 << 20);
         }
-        // With equal clocks, a restore must meet its time almost exactly.
+        // If the clocks have almost no skew, a restore must match its requested time almost
+        // exactly.
         setup.skew_ms = random.pick(&[1, setup.skew_ms, setup.skew_ms]);
 
         let jobs = [OnDemand, Restore, Restore, Import, Export, Export, Export, Export, Export];
@@ -84,7 +86,7 @@ impl Plan {
             let (fault, seed) = (Fault::Lag, random.draw());
             self.faults.push(PlannedFault { at_ms, trigger, fault, duration_ms: 3_000, seed });
         }
-        // The coordinator sleeps through the end of a job that it has begun.
+        // Pause the coordinator, so that it misses the end of a job that it has begun.
         let loading = self
             .operations
             .iter()
@@ -108,7 +110,7 @@ impl Plan {
                 seed: random.draw(),
             });
         }
-        // A table is retired, often after a last backup, and the object store may fail just then.
+        // Delete a table, often after a last backup, and make the object store fail at that moment.
         if random.below(2) == 0 {
             let (table, at_ms) =
                 (random.index(setup.tables), random.between(FIRST_OPERATION_MS, end_ms));
@@ -129,7 +131,8 @@ impl Plan {
         self.add_drill(end_ms);
     }
 
-    /// Has most runs with two tables restore both as after a disaster, while transactions write to both.
+    /// Adds a drill to most runs that have two tables. The drill restores both tables as after a
+    /// disaster, while transactions write to both.
     fn add_drill(&mut self, end_ms: u64) {
         let random = &mut Random::fork(self.setup.seed, 86);
         let is_small = self.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES);
@@ -139,7 +142,8 @@ impl Plan {
         self.setup.has_drill = true;
         let (client, at_ms) = (self.setup.clients() - 2, FIRST_OPERATION_MS + random.below(1_000));
         let until_ms = (at_ms + DRILL_MS).min(end_ms.max(at_ms));
-        // Both tables must keep their histories until then, and the client must be free.
+        // Postpone conflicting operations. Both tables must keep their histories until the drill is
+        // over, and the drill's client must be free.
         for it in &mut self.operations {
             let ends_history =
                 matches!(it.kind, Kind::Schema(Change::Recreate | Change::ToggleRecovery, _));
@@ -155,14 +159,15 @@ impl Plan {
             kind: Kind::TransactWrite,
             seed: random.draw(),
         }));
-        // A small backlog then overflows, and the next copy takes long.
+        // A slow object store makes a small backlog overflow, and makes the next copy take a long
+        // time.
         let (at_ms, fault, seed) = (at_ms + 500, Fault::SlowBucket, random.draw());
         let slow = PlannedFault { at_ms, trigger: None, fault, duration_ms: DRILL_MS, seed };
         self.faults.extend(is_small.then_some(slow));
     }
 }
 
-/// A fault of the object store. The store seldom gives a wrong answer, and more often none.
+/// Chooses a fault of the object store. Wrong answers are chosen less often than missing answers.
 fn any_of_buckets(random: &mut Random, theme: Theme) -> Fault {
     let mut all = Fault::OF_BUCKETS.map(|it| it.0).to_vec();
     if random.below(3) > 0 || theme == Theme::Errors {

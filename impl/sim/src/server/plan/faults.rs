@@ -22,11 +22,12 @@ pub(in crate::server) enum Fault {
     Overload,
     Drift,
     ClockStep,
-    /// Inner calls fail or stall, on one machine or on all.
+    /// Failpoints make internal calls fail or stall, on one machine or on all.
     Mishaps,
-    /// A share of all inner calls fails, for as long as the clients of items are at work.
+    /// Failpoints make a share of all internal calls fail, for as long as the clients of items are
+    /// working.
     SteadyMishaps,
-    /// The followers on one machine store entries, and do not learn that those are committed.
+    /// The followers on one machine store entries, but do not learn that the entries are committed.
     Lag,
     SlowDisk,
     HungDisk,
@@ -47,7 +48,8 @@ pub(in crate::server) enum Fault {
     MoreCopies,
     /// The operator lowers `copies`, and later sets it back.
     FewerCopies,
-    /// A node is killed and stays away as for an absence, and the operator changes `copies` at once.
+    /// A node is killed and stays down as for `Absence`, and the operator immediately changes
+    /// `copies`.
     CopiesAfterKill,
     /// The operator changes other settings of the cluster.
     Settings,
@@ -55,13 +57,14 @@ pub(in crate::server) enum Fault {
     Absence,
     /// A machine restarts from an old copy of its disk, or a founder from an empty one with `--bootstrap`.
     OldDisk,
-    /// A machine or a link is impaired until all other faults have ended and the sound machines have served.
+    /// A machine or a link is impaired until all other faults have ended and the healthy machines
+    /// have served requests.
     Lasting(Impairment),
     /// A second machine runs for a while from a copy of a node's disk.
     Clone,
-    /// Most or all clocks of a cluster are set together.
+    /// Most or all clocks of a cluster are stepped together.
     ClockSteps,
-    /// Days pass in no time, while all machines are suspended or off.
+    /// The clocks jump ahead by days, as if all machines had been suspended or off.
     DaysPass,
     /// Several or all nodes restart from copies that were taken at different moments.
     OldDisks,
@@ -70,9 +73,9 @@ pub(in crate::server) enum Fault {
     BucketOutage,
     /// The object store refuses a share of all requests.
     RefusingBucket,
-    /// Some objects come back without their content.
+    /// The object store returns some objects without their content.
     EmptyReplies,
-    /// Some listings end early.
+    /// The object store truncates some listings.
     ShortListings,
     FullBucket,
     SlowBucket,
@@ -81,18 +84,18 @@ pub(in crate::server) enum Fault {
     OfRegion(RegionFault),
 }
 
-/// What a [`Fault::Lasting`] does.
+/// The kind of impairment that a [`Fault::Lasting`] causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) enum Impairment {
     HungDisk,
     Pause,
     Isolation,
-    /// One machine cannot reach one other, and both count as sound.
+    /// One machine cannot reach one other machine. Both still count as healthy.
     BrokenLink,
 }
 
 impl Fault {
-    /// Those that a run may have many of, each with the name under which it is counted.
+    /// The faults that may occur many times in a run, each with the name under which it is counted.
     pub(in crate::server) const REPEATED: [(Self, &'static str); 29] = [
         (Self::Crash, "fault: crash"),
         (Self::PowerLoss, "fault: power loss"),
@@ -125,7 +128,7 @@ impl Fault {
         (Self::Drain, "fault: drain"),
     ];
 
-    /// Those that a run has at most one of.
+    /// The faults that occur at most once in a run.
     const SINGLE: [(Self, &'static str); 18] = [
         (Self::SteadyMishaps, "fault: steady mishaps of inner calls"),
         (Self::RollingRestart, "fault: rolling restart"),
@@ -147,7 +150,7 @@ impl Fault {
         (Self::LostNodes, "fault: loss of several nodes"),
     ];
 
-    /// Those of the object store.
+    /// The faults of the object store.
     pub(super) const OF_BUCKETS: [(Self, &'static str); 7] = [
         (Self::RefusingBucket, "fault: refusals of the object store"),
         (Self::EmptyReplies, "fault: empty replies of the object store"),
@@ -175,7 +178,8 @@ impl Fault {
         )
     }
 
-    /// Whether it may lose acknowledged writes by design. The clients stop for it, and go on with new tables.
+    /// Returns whether this fault may lose acknowledged writes by design. The clients stop for such
+    /// a fault, and then continue with new tables.
     pub(in crate::server) fn is_disaster(self) -> bool {
         matches!(self, Self::OldDisks | Self::LostNodes)
     }
@@ -191,15 +195,16 @@ impl Fault {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::server) struct PlannedFault {
     pub(in crate::server) at_ms: u64,
-    /// If there is one, the fault waits for this event, and strikes its machine a moment later.
+    /// An event for which the fault waits, if any. The fault strikes shortly afterwards, on the
+    /// machine where the event occurred.
     pub(in crate::server) trigger: Option<&'static str>,
     pub(in crate::server) fault: Fault,
     pub(in crate::server) duration_ms: u64,
-    /// Decides its machines and its strength.
+    /// The seed from which the fault draws its machines and its severity.
     pub(in crate::server) seed: u64,
 }
 
-/// Events that begin work of several steps. Few faults at random times would fall between those steps.
+/// Events that start multi-step work. Faults at random times would seldom fall between those steps.
 const TRIGGERS: [&str; 6] = [
     "request: DeleteTable",
     "request: UpdateTable",
@@ -215,7 +220,8 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
     let interruptions =
         [Crash, PowerLoss, CrashInWrite, PowerLossInWrite, Pause, Outage, Overload, Overload];
     let mut kinds = some_of(random, &interruptions, 7);
-    // A third of the seeds have only these, many of them, and each in the middle of a write.
+    // A third of the seeds have only these interruptions. They have many of them, each in the
+    // middle of a write.
     let is_dense = random.below(3) == 0 || setup.is_crowded;
     let favoured = random.pick(operations);
     let mut triggers = vec![if operations.contains(&Kind::TransactWrite) && random.below(4) > 0 {
@@ -233,7 +239,7 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
         triggers.extend(some_of(random, &TRIGGERS, 6));
         (count, triggered_percent) =
             (random.pick(&[0, 4, 7, 7, 10, 10, 16]), random.pick(&[0, 50, 90]));
-        // The longest is enough for the control plane to replace a node's replicas.
+        // The longest duration is enough for the control plane to replace a node's replicas.
         durations = &[50, 50, 300, 300, 900, 900, 2_000, 5_000];
     }
     if setup.theme == Theme::Errors {
@@ -252,7 +258,8 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
         seed: random.draw(),
     };
     let mut faults: Vec<_> = (0..count).map(plan).collect();
-    // A hung disk shows whether Dynamo mode waits for its disks. A power loss seldom strikes between answer and sync.
+    // A hung disk reveals whether Dynamo mode waits for its disks. A power loss would seldom strike
+    // between an answer and its sync.
     if operations == [Kind::Kv] && random.below(2) == 0 {
         let (at_ms, fault, seed) = (end_ms / 2, Fault::HungDisk, random.draw());
         faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 2_000, seed });
@@ -260,7 +267,8 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
     faults
 }
 
-/// Periods of mishaps, for most seeds. Many begin just as some work of several steps does, and one may span the run.
+/// Plans failpoint periods, which most seeds have. Many periods begin together with some multi-step
+/// work, and one period may span the whole run.
 pub(super) fn plan_mishaps(
     setup: &Setup,
     triggers: &[&'static str],
@@ -269,7 +277,7 @@ pub(super) fn plan_mishaps(
     let random = &mut Random::fork(setup.seed, 70);
     let (count, is_steady) =
         random.pick(&[(0, false), (0, false), (4, false), (1, true), (2, true)]);
-    // The times of a run with regions count from when it has its table.
+    // In a run with regions, times count from the creation of the table.
     let first_ms = if setup.theme == Theme::Regions { 0 } else { FIRST_OPERATION_MS };
     let is_steady = is_steady
         || setup.theme == Theme::Errors
@@ -291,7 +299,8 @@ pub(super) fn plan_mishaps(
     (0..count).map(plan).chain(steady).collect()
 }
 
-/// A rolling restart, an absence or a lasting impairment, for some seeds. It begins during another fault if it can.
+/// Plans a rolling restart, an absence or a lasting impairment, for some seeds. If possible, the
+/// fault begins during another fault.
 pub(super) fn plan_single_fault(
     setup: &Setup,
     others: &[PlannedFault],
@@ -309,7 +318,8 @@ pub(super) fn plan_single_fault(
         11..24 if setup.has_log_replica => Fault::Absence,
         _ => return None,
     };
-    // An absence strikes a leader, unless the fragile machine may be out of service too.
+    // Aim the fault at a leader, unless another fault may also take the fragile machine out of
+    // service.
     let strikes_leader =
         fault != Fault::RollingRestart && !others.iter().any(|it| it.fault.may_lose_data());
     let trigger = strikes_leader.then_some("entry: request");
@@ -322,7 +332,8 @@ pub(super) fn plan_single_fault(
     Some(PlannedFault { at_ms, trigger, fault, duration_ms, seed: random.draw() })
 }
 
-/// A node with a small disk, a change of `copies` and changes of other settings, each for some seeds.
+/// Plans a node with a small disk, a change of `copies`, and changes of other settings. Only some
+/// seeds get each of these.
 pub(super) fn plan_resizing(
     setup: &Setup,
     others: &[PlannedFault],
@@ -333,7 +344,8 @@ pub(super) fn plan_resizing(
     let needs_three = |it: &PlannedFault| {
         it.fault.may_lose_data() || matches!(it.fault, Fault::Absence | Fault::Lasting(_))
     };
-    // A cluster forgets its log replica with the second copy, and may have no node for a third storage replica.
+    // A cluster that is lowered below three copies gives up its log replica, and may later have no
+    // node for a third storage replica.
     let may_lower = !setup.has_log_replica && !others.iter().any(needs_three);
     let copies = match random.below(5) {
         0 | 1 if may_lower => Fault::FewerCopies,
@@ -356,7 +368,8 @@ pub(super) fn plan_resizing(
         .collect()
 }
 
-/// A step of one clock that lasts for a good part of the run, for some seeds. It costs next to nothing.
+/// Plans, for some seeds, a step of one clock that lasts for much of the run. This fault is very
+/// cheap to simulate.
 pub(super) fn plan_long_step(setup: &Setup, end_ms: u64) -> Option<PlannedFault> {
     let random = &mut Random::fork(setup.seed, 83);
     (random.below(4) == 0).then(|| PlannedFault {
@@ -368,15 +381,16 @@ pub(super) fn plan_long_step(setup: &Setup, end_ms: u64) -> Option<PlannedFault>
     })
 }
 
-/// An old disk, for some seeds. No cluster can detect it while the peers that know better are away, so the other
-/// faults begin after the restart, and meet the healing.
+/// Plans a restart from an old disk, for some seeds. A cluster cannot detect the old disk while the
+/// peers that remember the lost data are down. The other faults therefore begin after the restart,
+/// and overlap the recovery.
 pub(super) fn plan_old_disk(setup: &mut Setup, faults: &mut Vec<PlannedFault>) {
     let random = &mut Random::fork(setup.seed, 8);
     if setup.is_crowded || random.below(5) > 0 {
         return;
     }
     if random.below(2) == 0 {
-        // The last node is one that joins, if any does.
+        // Choose the last node, which is a joining node if there are any.
         setup.fragile = setup.router() - 1;
         setup.copied_at_start = Some(random.pick(&[1, 1, 2, 3]));
     }

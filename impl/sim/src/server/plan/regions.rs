@@ -8,16 +8,17 @@ use super::{PlannedOperation, Preset, Setup, Theme, some_of};
 use crate::random::Random;
 use ringleader_node::system::Limit;
 
-/// Each region has so many machine numbers: its founders, and perhaps a router or a node that joins.
+/// The number of machine numbers reserved for each region. They cover its founders, and one router
+/// or joining node.
 pub(in crate::server) const REGION_MACHINES: usize = FOUNDERS + 1;
 pub(in crate::server) const REGION_NAMES: [&str; 3] = ["east", "west", "north"];
 
 const GAP_MS: u64 = 70;
 
-/// A replica is usually active so long after it was added.
+/// The time that a new replica usually needs to become active.
 const ADDING_MS: u64 = 1_500;
 
-/// The clients below these numbers use items.
+/// The client number of the operator. The clients with lower numbers read and write items.
 const OPERATOR: usize = 9;
 const SETTERS: [usize; 2] = [10, 11];
 
@@ -29,7 +30,7 @@ const TRIGGERS: [&str; 5] = [
     "log: splitting",
 ];
 
-/// What the regions of a run have in common.
+/// The settings that all regions of a run share.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::server) struct Regions {
     pub(in crate::server) count: usize,
@@ -38,7 +39,8 @@ pub(in crate::server) struct Regions {
     pub(in crate::server) delay_ms: u64,
     /// How far the clocks of a whole region may be ahead.
     pub(in crate::server) skew_ms: u64,
-    /// The items that are written before the table is global. Only a purge changes them.
+    /// The number of items that are written before the table becomes global. Only a purge changes
+    /// them.
     pub(in crate::server) old_items: u64,
     pub(in crate::server) old_padding_bytes: usize,
 }
@@ -104,7 +106,7 @@ impl RegionFault {
 impl Plan {
     pub(super) fn of_regions(seed: u64, count: u32) -> Self {
         let (random, end_ms) = (&mut Random::fork(seed, 50), u64::from(count) * GAP_MS);
-        // A pass over so many items has several parts.
+        // A large table has so many items that a pass over it takes several parts.
         let is_large = random.below(10) == 0;
         let is_heavy = !is_large && random.below(16) == 0;
         let regions = Regions {
@@ -139,7 +141,7 @@ impl Plan {
             skew_ms: random.pick(&[1, 20, 200]),
             ..Setup::of_seed(seed, &[Kind::Write], Preset::Regions)
         };
-        // Frequent flushes and fetches on so many nodes are slow, so most seeds do without.
+        // Frequent flushes and fetches on this many nodes are slow, so most seeds avoid them.
         if random.below(5) > 0 {
             setup.limits.extend([(Limit::Checkpoint, 200_000), (Limit::Memory, 8 << 20)]);
         }
@@ -148,8 +150,9 @@ impl Plan {
             setup.make_room();
             setup.regions = Some(Regions { count: 2, ..regions });
         }
-        // A removal or a dropped backlog makes the regions send everything again, which also repairs what they have
-        // lost on the way. So some runs keep their replicas and their backlogs.
+        // Removing a replica or dropping a backlog makes the regions resend everything, which would
+        // hide any data that they had lost in transit. Some runs therefore keep their replicas and
+        // their backlogs.
         if is_heavy || Random::fork(seed, 53).below(5) < 2 {
             setup.regions = setup.regions.map(|it| Regions { backlog_bytes: 1 << 20, ..it });
             operations.retain(|it| {
@@ -159,7 +162,8 @@ impl Plan {
                 operation.at_ms += ADDING_MS;
             }
         }
-        // Some tables have split by the time that they become global.
+        // Delay the operations in some runs, so that the table has already split when it becomes
+        // global.
         let delay_ms = Random::fork(seed, 54).pick(&[0, ADDING_MS, ADDING_MS]);
         for operation in &mut operations {
             operation.at_ms += delay_ms;
@@ -236,13 +240,13 @@ fn plan_operations(random: &mut Random, count: u32, end_ms: u64) -> Vec<PlannedO
 }
 
 fn plan_faults(random: &mut Random, end_ms: u64) -> Vec<PlannedFault> {
-    // A region has no number for another machine.
+    // A region has no spare machine number for a new node.
     let mut fitting = Fault::REPEATED.map(|it| it.0).to_vec();
     fitting.retain(|it| !matches!(it, Fault::LostNode | Fault::Join | Fault::Drain));
     let of_nodes = [vec![Fault::Crash], some_of(random, &fitting, 7)].concat();
     let of_regions = RegionFault::ALL.map(Fault::OfRegion);
     let mut faults = Vec::new();
-    // The longest is enough for the other regions to take one for lost.
+    // The longest duration is enough for the other regions to consider a region lost.
     for (kinds, counts, durations) in [
         (&of_nodes[..], [0, 4, 10], [50, 50, 300, 900, 2_000]),
         (&of_regions[..], [1, 2, 4], [400, 1_500, 1_500, 4_000, 14_000]),

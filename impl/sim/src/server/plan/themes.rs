@@ -1,5 +1,6 @@
-//! The themes of ordinary seeds. A theme is too costly or too drastic for every seed. It meets the seed's usual operations
-//! and faults. Some seeds have a wrong time or days that pass as a second theme.
+//! The workload profiles (`Theme`) of ordinary seeds. A profile adds something that is too costly
+//! or too drastic for every seed, on top of the seed's usual operations and faults. Some seeds have
+//! a second profile, which is a wrong time or a jump of days.
 
 use super::{CLIENTS, Change, FIRST_OPERATION_MS, FOUNDERS, Fault, Kind, Plan};
 use super::{PlannedFault, PlannedOperation, Setup};
@@ -12,32 +13,36 @@ pub(in crate::server) const LARGEST_PADDING_BYTES: usize = 409_000;
 /// A disaster is over within this time after its planned duration.
 pub(in crate::server) const DISASTER_TAIL_MS: u64 = 1_500;
 
-/// The nodes compare their clocks every five seconds, so they may go by a wrong time for a little longer after it ends.
+/// How long the nodes may keep using a wrong time after it has been corrected. This is a little
+/// more than the five seconds between their clock comparisons.
 pub(in crate::server) const CLOCK_SETTLING_MS: u64 = 7_000;
 
-/// The event of a seed with a second theme.
+/// The event that is counted for a seed with a second workload profile.
 pub(in crate::server) const TWO_THEMES: &str = "theme: two at once";
 
-/// Before a disaster, survivors lag for this long if a table is to be deleted and created again meanwhile.
+/// How long the survivors lag before a disaster, if a table is to be deleted and recreated during
+/// that time.
 const RECREATING_MS: u64 = 3_000;
 
-/// What sets a seed apart.
+/// The workload profile of a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) enum Theme {
     Plain,
     Regions,
-    /// Items have up to 400 KB, and requests up to the most bytes that they may have.
+    /// Items are up to 400 KB, and requests are up to their size limit.
     Large,
-    /// A table has many indexes, and requests have up to the most items that they may have.
+    /// A table has many indexes, and requests have up to the maximum number of items.
     Wide,
-    /// All features are on and all operations are used, while inner calls fail often and machines seldom do.
+    /// All features are on and all operations are used. Internal calls fail often, and machines
+    /// seldom fail.
     Errors,
-    /// The run has this fault once.
+    /// The run is built around one occurrence of this fault.
     Around(Fault),
 }
 
 impl Theme {
-    /// The events that say which themes the runs of a batch had, apart from those of faults.
+    /// The events that count the workload profiles in a batch. `Around` profiles are counted
+    /// through their faults instead.
     pub(in crate::server) const EVENTS: [&'static str; 4] =
         ["theme: regions", "theme: large items", "theme: many items and indexes", "theme: errors"];
 
@@ -77,21 +82,22 @@ impl Theme {
         (random.below(100) < percent).then(|| random.pick(&faults))
     }
 
-    /// Whether the run may lose data by design, or must get its state from before. It then has no other fault that lasts
-    /// until its end.
+    /// Returns whether the run may lose data by design, or start a node from an earlier state. Such
+    /// a run has no other fault that lasts until its end.
     pub(super) fn rewinds(self) -> bool {
         matches!(self, Self::Around(Fault::LostNodes | Fault::OldDisks | Fault::Clone))
     }
 }
 
 impl Setup {
-    /// Whether a fault is that of the first or the second theme.
+    /// Returns whether `fault` is the fault of the first or the second workload profile.
     pub(super) fn has_theme(&self, fault: Fault) -> bool {
         self.theme == Theme::Around(fault) || self.second_theme == Some(fault)
     }
 
-    /// Makes the segments of a log that is never trimmed long enough for the longest append, as real segments are. A new
-    /// replica gets all of such a log, and stores each append as one record.
+    /// If the log is never trimmed, makes its segments long enough for the longest append, as real
+    /// segments are. A new replica receives the whole of such a log, and stores each append as one
+    /// record.
     pub(super) fn fit_segments(&mut self) {
         if self.limits[&Limit::Checkpoint] == usize::MAX {
             self.limits.entry(Limit::Segment).and_modify(|it| *it = (*it).max(2 << 20));
@@ -108,7 +114,8 @@ impl Setup {
             (Limit::SnapshotPart, usize::MAX),
             (Limit::BatchPart, usize::MAX),
         ]);
-        // A table's capacity would allow a few such writes in a whole run.
+        // Turn off admission control, because a table's capacity would allow only a few such writes
+        // in a whole run.
         self.admission = None;
     }
 
@@ -152,13 +159,14 @@ impl Setup {
 }
 
 impl Plan {
-    /// Adds the faults of the seed's themes.
+    /// Adds the faults of the seed's workload profiles.
     pub(super) fn add_themes(&mut self, end_ms: u64) {
         self.add_first_theme(end_ms);
         let random = &mut Random::fork(self.setup.seed, 85);
         let disaster_ms = self.faults.iter().find(|it| it.fault.is_disaster()).map(|it| it.at_ms);
         if let Some(fault) = self.setup.second_theme {
-            // It mostly comes a while before a disaster, and otherwise overlaps the disaster.
+            // The fault usually comes a while before a disaster, and otherwise overlaps the
+            // disaster.
             let until_ms =
                 disaster_ms.map_or(end_ms / 2, |it| it - random.pick(&[0, 1_100, 1_100]));
             let at_ms =
@@ -169,13 +177,14 @@ impl Plan {
         let outage_ms = self.have_wrong_time_believed(random);
         self.outlast_wrong_time();
         if let Some(at_ms) = outage_ms {
-            // The cluster has leaders again by then, and the new table gets the wrong date.
+            // By this time the cluster has leaders again, so the new table gets the wrong date.
             self.recreate_at(at_ms + 1_500, random);
         }
         self.recreate_before_disaster(random);
     }
 
-    /// Has all machines start under some wrong times, so that the cluster believes those. Returns when they do.
+    /// Usually adds a restart of all machines during a step of the clocks, so that the cluster
+    /// accepts the wrong time. Returns the time of that restart, if there is one.
     fn have_wrong_time_believed(&mut self, random: &mut Random) -> Option<u64> {
         let step = self.faults.iter().find(|it| it.fault == Fault::ClockSteps);
         let at_ms = step.map(|it| it.at_ms + 20).filter(|_| random.below(3) > 0)?;
@@ -184,7 +193,8 @@ impl Plan {
         Some(at_ms)
     }
 
-    /// Has a table deleted and created again just before some disasters, so that the survivors hold both tables.
+    /// Plans to delete and recreate a table just before some disasters, so that the survivors hold
+    /// both the old and the new table.
     fn recreate_before_disaster(&mut self, random: &mut Random) {
         let Some(at) = self.faults.iter().position(|it| it.fault.is_disaster()) else { return };
         if random.below(3) == 0 {
@@ -202,7 +212,7 @@ impl Plan {
         self.operations.extend((self.setup.tables > 0).then_some(operation));
     }
 
-    /// Postpones all that is planned after a time.
+    /// Postpones by `pause_ms` every operation and fault that is planned after `from_ms`.
     fn postpone(&mut self, from_ms: u64, pause_ms: u64) {
         let times = self.operations.iter_mut().map(|it| &mut it.at_ms);
         for at_ms in times.chain(self.faults.iter_mut().map(|it| &mut it.at_ms)) {
@@ -213,7 +223,8 @@ impl Plan {
     fn add_first_theme(&mut self, end_ms: u64) {
         let random = &mut Random::fork(self.setup.seed, 82);
         if self.setup.theme == Theme::Errors && random.below(3) == 0 {
-            // Moving replicas and keys takes inner calls of other kinds.
+            // Add a join or a drain, because moving replicas and keys uses other kinds of internal
+            // calls.
             let (at_ms, fault) = (end_ms / 2, random.pick(&[Fault::Join, Fault::Drain]));
             let seed = random.draw();
             self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
@@ -225,7 +236,8 @@ impl Plan {
         } else {
             random.pick(&[300, 1_500, 1_500])
         };
-        // What must remain after a disaster is known only if nothing else takes data from its survivors.
+        // Move these faults to after the disaster. The checks know what must survive a disaster
+        // only if no other fault takes data from the survivors.
         let changes_members =
             |it: Fault| it.may_lose_data() || matches!(it, Fault::Join | Fault::Drain);
         for other in self.faults.iter_mut().filter(|it| changes_members(it.fault)) {
@@ -242,8 +254,8 @@ impl Plan {
         });
     }
 
-    /// Postpones most of what follows a step of most clocks until the nodes go by the right time again. Only the writes
-    /// from then on show lasting damage.
+    /// Postpones most of what follows a step of most clocks, until the nodes use the right time
+    /// again. Only writes after that point can reveal lasting damage.
     pub(super) fn outlast_wrong_time(&mut self) {
         let Some(&step) = self.faults.iter().find(|it| it.fault == Fault::ClockSteps) else {
             return;

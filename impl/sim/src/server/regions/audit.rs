@@ -17,20 +17,21 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::rc::Rc;
 
-/// The first bytes of the keys of stamps, and of an outbox's log.
+/// The first byte of the key of a stamp. `LOG` is the first byte of a key in an outbox's log.
 const STAMPS: u8 = 0x1d;
 const LOG: u8 = 0x1e;
 
-/// A round that is due begins within this time.
+/// The longest delay before a round that is due begins.
 const ROUND_DELAY_MS: u64 = 2_000;
 
-/// The regions hold the same items within this time after the last fault and the last write.
+/// The time after the last fault and the last write within which all regions must hold the same
+/// items.
 const CONVERGENCE_MS_MAX: u64 = 60_000;
 
-/// How many new items the regions contend for after their faults.
+/// The number of new items that the regions write concurrently after the faults have ended.
 const LAST_CONFLICTS: usize = 12;
 
-/// No group of a machine has a stamp, or anything to send.
+/// Checks that no group on a machine still has a stamp, or anything to send.
 fn has_nothing_left(machine: &Machine) -> Result<(), Pending> {
     let Some(store) = machine.node().and_then(|it| it.store().cloned()) else { return Ok(()) };
     let results = each_replica(machine, |group, replica| {
@@ -43,7 +44,7 @@ fn has_nothing_left(machine: &Machine) -> Result<(), Pending> {
             left = Some(if key[0] == STAMPS { "a stamp" } else { "a backlog" });
             true
         };
-        // A read may be the first to find damage.
+        // Ignore errors, because this read may be the first to find injected damage.
         let _ = store.blocking(|| {
             tables.engine().scan((Included(&[STAMPS][..]), Excluded(&[LOG + 1][..])), note)
         });
@@ -76,12 +77,14 @@ impl Client {
         let run = Rc::clone(&self.run);
         let replica = self.any_of(&run.present());
         self.enable_expiry(replica.region).await;
-        // From now on nothing makes the regions send everything again, so a write that is lost on its way stays lost.
+        // From here on, nothing makes the regions resend everything, so a write that is lost in
+        // transit stays lost.
         for _ in 0..LAST_CONFLICTS {
             let replica = self.any_of(&run.present());
             self.contend(&replica).await;
         }
-        // Regions that do not come to rest must have converged all the same, and that violation says more.
+        // Compare the regions after a time limit even if they have not settled. They must have
+        // converged anyway, and a failure to converge is the more informative violation.
         let converged_ms = run.record.now_ms() + CONVERGENCE_MS_MAX;
         while let Err((check, why)) = run.is_settled()
             && run.record.now_ms() < converged_ms
@@ -119,7 +122,7 @@ impl Client {
         }
     }
 
-    /// Returns what each replica holds.
+    /// Checks that all replicas agree, and returns the items of each replica.
     async fn compare_regions(&mut self) -> Vec<Items> {
         let (run, mut first, mut all) = (Rc::clone(&self.run), None, Vec::new());
         for replica in run.present() {
@@ -206,7 +209,7 @@ impl Client {
         }
     }
 
-    /// The records of all shards, each after those of its parent.
+    /// Returns the records of all shards. A shard's records come after those of its parent.
     async fn read_stream(&mut self, region: usize, arn: &Value) -> Vec<Value> {
         let described = self.demand(region, "DescribeStream", &json!({ "StreamArn": arn })).await;
         let shards = list(&described["StreamDescription"]["Shards"]);

@@ -8,7 +8,7 @@ use crate::server::plan::REGION_NAMES;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// What the name of a restored table begins with.
+/// The prefix for the name of a restored table.
 const PREFIX: &str = "restored-";
 
 impl Client {
@@ -42,7 +42,8 @@ impl Client {
         }
     }
 
-    /// Restores a replica as after the loss of its region. The operator must learn that the table no longer replicates.
+    /// Restores a replica as after the loss of its region. Checks that the command tells the
+    /// operator that the restored table does not replicate.
     async fn recover_from_archive(&self, region: usize) {
         let (run, words) =
             (&self.run, format!("restore --archive s3://{ARCHIVE} --no-settings --table {TABLE}"));
@@ -56,7 +57,8 @@ impl Client {
         }
     }
 
-    /// A restore of the present has exactly the items of a settled replica, whichever region has written them.
+    /// Checks that a restore to the current time has exactly the items of a settled replica,
+    /// whichever region wrote them.
     pub(super) async fn check_restore(&mut self, region: usize, items: &[Value]) {
         if !self.has_archive() {
             return;
@@ -73,7 +75,8 @@ impl Client {
         )
         .await;
         let name = format!("{PREFIX}{TABLE}");
-        // After a wrong time, the operator has to choose among the sources.
+        // Use the disaster restore only if the time was never wrong. Otherwise the operator would
+        // have to choose among several sources.
         if self.random.below(2) == 0 && !self.run.had_wrong_time(0) {
             self.recover_from_archive(region).await;
         } else {

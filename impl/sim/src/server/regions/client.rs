@@ -16,7 +16,7 @@ pub(super) const RETRY_MS: u64 = 200;
 pub(super) struct Client {
     pub(super) run: Rc<Run>,
     pub(super) random: Random,
-    /// By region.
+    /// The client's connections to each region.
     connections: Vec<Connections>,
 }
 
@@ -58,7 +58,7 @@ impl Client {
         Rc::clone(&replicas[self.random.index(replicas.len())])
     }
 
-    /// Sends a `POST` to any machine of a region. `None` if nothing was sent.
+    /// Sends a `POST` to a random machine of a region. Returns `None` if nothing was sent.
     pub(super) async fn post(
         &mut self,
         region: usize,
@@ -150,7 +150,7 @@ impl Client {
         }
     }
 
-    /// The same for a request that must not be refused.
+    /// Repeats a request like `ask`, and fails the run if the request is refused.
     pub(super) async fn demand(&mut self, region: usize, operation: &str, body: &Value) -> Value {
         let reply = self.ask(region, operation, body).await;
         if reply.status != 200 {
@@ -166,12 +166,13 @@ impl Client {
         );
     }
 
-    /// Null if the region has no table.
+    /// Returns the description of the region's table, or null if the region has no table.
     pub(super) async fn describe(&mut self, region: usize) -> Value {
         self.ask(region, "DescribeTable", &json!({ "TableName": TABLE })).await.body["Table"].take()
     }
 
-    /// Pauses before another attempt. If the run ends meanwhile, it reports this violation.
+    /// Pauses before another attempt. If the run times out meanwhile, it reports `check` as
+    /// violated, with the reason `why`.
     pub(super) async fn wait(&self, check: &'static str, why: String) {
         self.run.pending.replace((check, why));
         sleep_ms(RETRY_MS).await;

@@ -41,7 +41,8 @@ const REQUIRED: [&str; 29] = [
     "stream: skips a write of another region",
 ];
 
-/// Like [`rare_events`](crate::server::rare_events), for [`Preset::Regions`](crate::server::Preset).
+/// Returns the rare events for [`Preset::Regions`](crate::server::Preset), like
+/// [`rare_events`](crate::server::rare_events) does for ordinary seeds.
 #[doc(hidden)]
 pub fn rare_events_of_regions() -> impl Iterator<Item = &'static str> {
     REQUIRED.into_iter().chain(RegionFault::ALL.map(RegionFault::name))
@@ -50,7 +51,7 @@ pub fn rare_events_of_regions() -> impl Iterator<Item = &'static str> {
 /// The entry with which a leaving replica, whose writes have all been delivered, begins to delete its table.
 const DRAINED: &str = "entry: deletion of a drained replica";
 
-/// The name under which a log entry is counted.
+/// Returns the name under which a log entry is counted.
 pub(in crate::server) fn name_of(step: &Step) -> &'static str {
     match step {
         Step::Invite { .. } => "entry: invitation",
@@ -70,7 +71,7 @@ pub(in crate::server) fn name_of(step: &Step) -> &'static str {
     }
 }
 
-/// Observes what no answer shows.
+/// Starts tasks that observe the internal events that no response reveals.
 pub(super) fn watch(run: &Rc<Run>) {
     let on = |event, react: fn(&Run, usize)| {
         let run = Rc::clone(run);
@@ -95,7 +96,7 @@ pub(super) fn watch(run: &Rc<Run>) {
     });
 }
 
-/// The largest backlog of any group on a machine.
+/// Returns the size of the largest backlog of any group on a machine.
 fn backlog_bytes(run: &Run, machine: usize) -> u64 {
     let of_groups = run.machines.iter().filter(|it| it.number == machine).flat_map(|machine| {
         each_replica(machine, |_, it| {

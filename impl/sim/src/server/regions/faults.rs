@@ -9,13 +9,13 @@ use crate::server::plan::{Fault, PlannedFault, REGION_MACHINES, RegionFault};
 use crate::server::world::sleep_ms;
 use std::rc::Rc;
 
-/// From each machine of one region to each of another.
+/// Returns the routes from each machine of region `from` to each machine of region `to`.
 pub(super) fn ways_between(from: usize, to: usize) -> Vec<(usize, usize)> {
     let machines = |region| region * REGION_MACHINES..(region + 1) * REGION_MACHINES;
     machines(from).flat_map(|a| machines(to).map(move |b| (a, b))).collect()
 }
 
-/// Returns when the fault has ended.
+/// Injects a planned fault, and returns when the fault has ended.
 pub(super) async fn inject(run: Rc<Run>, planned: PlannedFault) {
     let (mut random, wanted) = nemesis::await_moment(&run.worlds[0], planned).await;
     let wanted = wanted.filter(|it| run.regions().contains(&(it / REGION_MACHINES)));

@@ -1,4 +1,4 @@
-//! The writes and reads of items. Every write has a value of its own.
+//! The item writes and reads of a multi-region run. Every write has a unique value.
 
 use super::client::Client;
 use super::writes::Write;
@@ -14,17 +14,17 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
-/// An item's key is a number. Those in this range are written in all regions.
+/// The keys that all regions write. An item's key is a number.
 const SHARED: Range<u64> = 0..40;
 
-/// The first of the keys that only one replica writes, and how many each has.
+/// The first of the keys that only one replica writes. Each replica owns `OWNED_EACH` such keys.
 const OWNED: u64 = 100;
 const OWNED_EACH: u64 = 3;
 
-/// The first of some keys that no item has.
+/// The first of a few keys that are never written.
 const NEVER_WRITTEN: u64 = 50;
 
-/// Only a region that is about to be lost writes this key.
+/// A key that is written only by a region that is about to be lost.
 pub(super) const LAST_KEY: u64 = 99;
 
 /// The first of the keys that are written before the table is global.
@@ -33,7 +33,8 @@ pub(super) const OLD: u64 = 1_000;
 /// The first of the keys for which two regions contend.
 pub(super) const CONTENDED: u64 = 100_000;
 
-/// A few shared keys are in use at a time, so that the final table shows the results of conflicts from the whole run.
+/// The number of shared keys in use at a time. The window of keys moves on, so that the final table
+/// shows the results of conflicts from the whole run.
 const KEYS_IN_USE: u64 = 4;
 const NEW_KEY_MS: u64 = 700;
 
@@ -105,7 +106,8 @@ impl Client {
         json!({ "id": attribute(key), "v": attribute(value), "g": attribute(value % 5), "t": attribute(until), "p": { "S": padding } })
     }
 
-    /// A `Put`, an `Update` or a `Delete`, and its parameters.
+    /// Builds a `Put`, an `Update` or a `Delete`. Returns the write's record for the checks, and
+    /// its request parameters.
     fn prepare(&mut self, replica: &Replica, kind: &str, key: u64) -> (Write, Value) {
         let expires = kind != "Delete"
             && SHARED.contains(&key)
@@ -129,7 +131,9 @@ impl Client {
         )
     }
 
-    /// `None` if the request had no effect. An active replica may refuse it only for a conflict or a condition.
+    /// Sends a request once, and returns `None` if it had no effect. Fails the run if an active
+    /// replica refuses the request for any reason other than a conflict, a condition or
+    /// unavailability.
     async fn attempt(&mut self, replica: &Replica, name: &str, body: &Value) -> Option<Reply> {
         let before = replica.life.get();
         let reply = self.call(replica.region, name, body).await?;
@@ -158,7 +162,8 @@ impl Client {
         None
     }
 
-    /// Returns whether the writes are acknowledged.
+    /// Sends a request that carries `writes`, and records them. Returns whether they were
+    /// acknowledged.
     async fn send(
         &mut self,
         replica: &Replica,
@@ -176,7 +181,8 @@ impl Client {
         {
             let detail = format!("a replica that has sent its last records acknowledges {name}");
             self.run.record.fail("DRAINED-1", detail);
-            // The other checks would find that write lost.
+            // Record the outcome as unknown. Otherwise the other checks would report that write as
+            // lost.
             reply.status = NO_ANSWER;
         }
         replica.note("a write", &reply, writes.iter().map(|it| (it.key, Access::Write(it.value))));
@@ -232,7 +238,8 @@ impl Client {
             (write, json!({ kind: body }))
         };
         let (writes, mut parts): (Vec<_>, Vec<_>) = kinds.into_iter().map(prepare).unzip();
-        // A transaction that is cancelled has held locks too, and leaves no write that would hide what they did.
+        // Make some transactions fail their condition. A canceled transaction holds locks too, but
+        // leaves no write that would hide their effects.
         if is_cancelled {
             let key = json!({ "id": attribute(NEVER_WRITTEN + self.random.below(8)) });
             let check = json!({ "TableName": TABLE, "Key": key, "ConditionExpression": "attribute_exists(id)" });
@@ -295,7 +302,7 @@ impl Client {
         }
     }
 
-    /// The items of the table or of an index, in the order of their keys.
+    /// Returns the items of the table or of an index, sorted by key.
     pub(super) async fn scan(&mut self, region: usize, index: Option<&Value>) -> Vec<Value> {
         let body = match index {
             Some(name) => json!({ "TableName": TABLE, "IndexName": name }),
@@ -304,7 +311,7 @@ impl Client {
         self.scan_with(region, body).await
     }
 
-    /// The items of all pages of a scan, in the order of their keys.
+    /// Returns the items from all pages of a scan, sorted by key.
     pub(super) async fn scan_with(&mut self, region: usize, mut body: Value) -> Vec<Value> {
         let mut items = Vec::new();
         loop {

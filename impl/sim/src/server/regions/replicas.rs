@@ -1,4 +1,5 @@
-//! The operator, who adds and removes replicas. Each change ends in all regions before the next begins.
+//! The simulated operator who adds and removes replicas. Each change completes in all regions
+//! before the next change begins.
 
 use super::client::{Client, RETRY_MS};
 use super::faults::ways_between;
@@ -16,16 +17,17 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A replica that is silent for so long is removed without its writes.
+/// The time after which a silent replica is removed without its undelivered writes.
 const SILENCE_MS: u64 = 10_000;
 
-/// By then a request with an unknown outcome has ended, and cannot undo the next change.
+/// How long the operator waits after an unknown outcome. By then the request has ended, and cannot
+/// undo the next change.
 const DOUBT_MS: u64 = 3_000;
 
-/// How often the operator looks whether a new replica is active.
+/// How often the operator checks whether a new replica is active.
 const POLL_MS: u64 = 20;
 
-/// The status of each other region in a table's description.
+/// Returns the status of each other region in a table's description.
 fn statuses(table: &Value) -> BTreeMap<&str, &str> {
     list(&table["Replicas"])
         .iter()
@@ -44,7 +46,8 @@ impl Run {
         self.present().into_iter().filter(|it| it.number != replica.number).collect()
     }
 
-    /// Whether faults have separated regions for long enough, without a break in which they would have met.
+    /// Returns whether faults have separated regions for long enough that a replica may count as
+    /// silent. Separations with only a short break between them count as one.
     fn may_have_been_silent(&self, since_ms: u64) -> bool {
         let (from, until) = (since_ms.saturating_sub(SILENCE_MS), self.record.now_ms());
         let (mut joined, mut longest_ms) = (0..0, 0);
@@ -57,7 +60,8 @@ impl Run {
             || self.worlds.iter().any(|it| it.mishaps.separated_ms.get() >= Some(from))
     }
 
-    /// A region's floor promises that all regions have every earlier write.
+    /// Returns a region's floor, in milliseconds. The floor guarantees that all regions have every
+    /// earlier write.
     fn floor_ms(&self, region: usize) -> u64 {
         let of_groups = self.worlds[region].nodes().into_iter().flat_map(|machine| {
             each_replica(&machine, |_, it| {
@@ -72,7 +76,8 @@ impl Run {
         of_groups.flatten().max().unwrap_or(0) / 1_000
     }
 
-    /// A replica that was removed earlier may have left its writes only with the one that is lost now.
+    /// Marks all removed replicas as lost from `from_ms` on. This includes replicas that were
+    /// removed earlier, because their writes may have reached only the replica that is lost now.
     fn note_loss(&self, from_ms: u64, is_destroyed: bool) {
         self.replicas
             .borrow()
@@ -88,7 +93,8 @@ impl Client {
         let outcome = reply.as_ref().map_or(Outcome::Refused, Reply::outcome);
         let why = format!("{operation} {body} in {} gets {reply:?}", REGION_NAMES[region]);
         self.run.pending.replace(("GLOBAL-6", why));
-        // What the operator finds after a success must not have had time to heal.
+        // Wait only briefly after a success, so that a bug has no time to heal before the operator
+        // looks.
         sleep_ms(match outcome {
             Outcome::Done => POLL_MS,
             Outcome::Refused => RETRY_MS,
@@ -98,7 +104,7 @@ impl Client {
         outcome
     }
 
-    /// Waits until each replica lists exactly the others, as active.
+    /// Waits until each replica lists exactly the other replicas, and lists them as active.
     pub(super) async fn await_agreement(&mut self) {
         for replica in self.run.present() {
             let wanted: BTreeMap<_, _> = self
@@ -212,7 +218,8 @@ impl Client {
             run.note_loss(floor_ms, false);
         }
         self.await_agreement().await;
-        // Nodes that replay their logs pass through views in which the replica was invited.
+        // Sometimes restart a region. While its nodes replay their logs, they pass through old
+        // views in which the removed replica was invited.
         if self.random.below(3) == 0 {
             for machine in run.worlds[others[0].region].machines() {
                 machine.end(Ending::Kill, 50, Sequel::Restart);
@@ -235,7 +242,8 @@ impl Client {
         }
     }
 
-    /// One of three regions dies for good, after its last writes have reached only one of the others.
+    /// Permanently destroys one of three regions, after its last writes have reached only one of
+    /// the other two.
     pub(super) async fn lose_region(&mut self, replica: &Replica) {
         let (run, mut others) = (Rc::clone(&self.run), self.run.others(replica));
         if self.random.below(2) == 0 {

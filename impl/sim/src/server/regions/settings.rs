@@ -6,10 +6,11 @@ use crate::server::plan::Setting;
 use crate::server::workload::{Outcome, list};
 use serde_json::{Value, json};
 
-/// The changes of the throughput are judged like the writes of an item with this key.
+/// A pseudo-key. Changes of the throughput are checked as if they were writes to an item with this
+/// key.
 pub(super) const THROUGHPUT_KEY: u64 = 98;
 
-/// No run reaches this limit.
+/// The lowest read limit that the workload sets. No run reaches it.
 const READ_UNITS_MIN: u64 = 10_000;
 
 fn index(name: &str, key: &str) -> Value {
@@ -59,7 +60,8 @@ impl Client {
         }
     }
 
-    /// Tries once. The region may refuse, because it has the setting already or is busy with another.
+    /// Tries once to change a setting. The region may refuse, because it already has that setting
+    /// or is busy with another change.
     pub(super) async fn change(&mut self, replica: &Replica, setting: Setting) {
         let (units, is_on) = (READ_UNITS_MIN + self.run.next_value(), self.random.below(3) > 0);
         let mut body = match setting {
@@ -69,7 +71,7 @@ impl Client {
             Setting::Class => {
                 json!({ "TableClass": if is_on { "STANDARD_INFREQUENT_ACCESS" } else { "STANDARD" } })
             }
-            // Two regions may give one name to different indexes.
+            // Two regions may create different indexes under the same name.
             Setting::Index if is_on => {
                 let key = self.random.pick(&["g", "v"]);
                 json!({ "AttributeDefinitions": [definition(key)], "GlobalSecondaryIndexUpdates": [{ "Create": index("second", key) }] })
@@ -103,7 +105,7 @@ impl Client {
         self.run.record.add(event, (outcome == Outcome::Done).into());
     }
 
-    /// What must be equal in all regions.
+    /// Returns the settings that must be equal in all regions.
     pub(super) async fn shared_settings(&mut self, region: usize, table: &Value) -> Value {
         let shape = |it: &Value| {
             json!([it["IndexName"], it["KeySchema"], it["Projection"], it["IndexStatus"]])

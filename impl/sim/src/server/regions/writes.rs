@@ -1,7 +1,8 @@
-//! What the clients have written, and whether the last writer has won.
+//! Records the clients' writes, and checks that the last writer wins.
 //!
-//! The interval of a write is that of the stamps which it may have got. So one write precedes another only if it is
-//! earlier by every clock, and `lincheck` can judge convergence without knowing about skew.
+//! The interval of a write is the range of timestamps that it may have received. One write
+//! therefore precedes another only if it is earlier by every clock, and `lincheck` can check
+//! convergence without any knowledge of skew.
 
 use super::items::Items;
 use super::settings::THROUGHPUT_KEY;
@@ -16,16 +17,16 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write {
     pub(super) key: u64,
-    /// `None` for a delete.
+    /// The value written, or `None` for a delete.
     pub(super) value: Option<u64>,
-    /// Whether its time to live ends during the run.
+    /// Whether the item's time to live ends during the run.
     pub(super) expires: bool,
-    /// `None` before the table was global.
+    /// The replica that took the write, or `None` if the table was not yet global.
     pub(super) replica: Option<usize>,
-    /// The virtual time at which it was sent.
+    /// The virtual time at which the write was sent.
     pub(super) sent_ms: u64,
     pub(super) earliest_ms: u64,
-    /// `None` if its outcome is unknown.
+    /// The latest timestamp that the write may have, or `None` if its outcome is unknown.
     pub(super) latest_ms: Option<u64>,
 }
 
@@ -43,12 +44,13 @@ impl Run {
         }
     }
 
-    /// A refused write is not recorded, so its value must appear nowhere.
+    /// Records writes with their outcome. A refused write is not recorded, so its value must not
+    /// appear anywhere.
     pub(super) fn end(&self, writes: &[Write], outcome: Outcome) {
         if outcome != Outcome::Refused {
             let latest_ms = (outcome == Outcome::Done).then(|| self.fastest_ms());
             let dated = |&it: &Write| {
-                // While a region goes by a wrong time, a write may get any stamp.
+                // While a region uses a wrong time, a write may get any timestamp.
                 if self.record.excuses(Exemption::WrongStamp, self.had_wrong_time(it.sent_ms)) {
                     Write { earliest_ms: 0, ..it }
                 } else {
@@ -59,7 +61,8 @@ impl Run {
         }
     }
 
-    /// Checks what the settled regions hold, with as few exemptions as that takes.
+    /// Checks the items of the settled regions, and counts only the exemptions that are needed for
+    /// the check to pass.
     pub(super) fn check_final_items(&self, regions: &[Items]) -> Result<(), Violation> {
         use Exemption::{LeavingSetting, LostRegion, SilentReplica};
         let check = |allowed: &[Exemption]| check_convergence(&self.final_writes(allowed), regions);
@@ -74,9 +77,11 @@ impl Run {
         Ok(())
     }
 
-    /// The writes as they count for the settled table.
+    /// Returns the writes, adjusted for expiry and for the `allowed` exemptions, for comparison
+    /// with the settled table.
     fn final_writes(&self, allowed: &[Exemption]) -> Vec<Write> {
-        // An expiry ranks just above its version, or at a sealed time. That is one retention old, by a clock that may drift.
+        // An expiry is ordered either just after the version that it deletes, or at a sealed time.
+        // A sealed time is one tombstone retention in the past, less 10 % for clock drift.
         let sealed_ms = self.expired_ms.get().saturating_sub(self.setup.tombstone_seconds * 900);
         let mut writes = self.writes.borrow().clone();
         for write in &mut writes {
@@ -85,7 +90,7 @@ impl Run {
                     (None, write.latest_ms.map(|it| it.max(sealed_ms)));
             }
             let life = write.replica.map(|it| self.replicas.borrow()[it].life.get());
-            // A replica that leaves waits only for its items to be delivered.
+            // A leaving replica waits only for its items to be delivered, not for its settings.
             if write.key == THROUGHPUT_KEY
                 && life >= Some(Life::Removed)
                 && allowed.contains(&Exemption::LeavingSetting)
@@ -106,7 +111,8 @@ impl Run {
     }
 }
 
-/// In all regions, each key holds a write that no acknowledged one follows.
+/// Checks that, in all regions, each key holds a write that is not followed by any acknowledged
+/// write.
 fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violation> {
     let mut names = Names::default();
     let mut token = |number: u64| names.token(&number.to_string());
@@ -149,7 +155,8 @@ fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violatio
     Ok(())
 }
 
-/// The values that a stream shows for a key were written, appear once, and never give way to an earlier one.
+/// Checks the values that a stream shows for a key. Each must have been written, must appear only
+/// once, and must not be followed by an earlier write.
 pub(super) fn check_versions(
     writes: &[Write],
     key: u64,
@@ -181,7 +188,7 @@ pub(super) fn check_versions(
 mod tests {
     use super::*;
 
-    /// The second and the third overlap.
+    /// Returns four writes, of which the second and the third overlap.
     fn writes() -> [Write; 4] {
         [(Some(1), 0), (Some(2), 20), (Some(3), 25), (None, 50)].map(|(value, earliest_ms)| Write {
             key: 0,

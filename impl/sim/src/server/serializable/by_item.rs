@@ -1,8 +1,9 @@
 //! A search for histories in which many operations on different items overlap, such as slow batches.
 //!
-//! A search over whole states tries every subset of those operations. This one branches only on the operations that
-//! touch several items. Given their places in time the items are independent, so a branch keeps a set of possibilities
-//! for each item, and stands for every combination of them.
+//! A search over whole states tries every subset of those operations. This search branches only on
+//! the operations that touch several items. Once those operations are ordered, the items are
+//! independent. A branch therefore keeps a set of possibilities for each item, and represents every
+//! combination of them.
 
 use super::{ABSENT, Action, Content};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,8 @@ type Operation = lincheck::Operation<Action>;
 /// Positions in the history.
 type Positions = BTreeSet<usize>;
 
-/// What an item may hold, each time with the open operations on it alone that have taken effect.
+/// The possible states of an item. Each is a content, together with the open single-item operations
+/// that have taken effect to produce it.
 type Possibilities = BTreeSet<(Content, Positions)>;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,13 +27,13 @@ struct Branch {
 
 struct Search<'a> {
     history: &'a [Operation],
-    /// The open operations, by their only item. Those on several items are under `None`.
+    /// The open operations, keyed by their only item. Operations on several items are under `None`.
     open: BTreeMap<Option<usize>, Positions>,
     steps_left: u64,
 }
 
-/// Decides a history of so many items, unless that takes too many steps. An error is the position of an operation that no
-/// order explains.
+/// Checks a history over `items` items. Returns `None` if that takes more than `steps_left` steps.
+/// An error is the position of an operation that no order explains.
 pub(super) fn decide(
     history: &[Operation],
     items: usize,
@@ -68,7 +70,8 @@ pub(super) fn decide(
 }
 
 impl Branch {
-    /// The part of the branch in which an operation has taken effect.
+    /// Restricts the branch to the cases in which the operation at `position` has taken effect.
+    /// Returns `None` if there are no such cases.
     fn after_return(mut self, position: usize, only: Option<usize>) -> Option<Self> {
         let Some(item) = only else { return self.done.remove(&position).then_some(self) };
         let all = self.items[item].iter().cloned();
@@ -80,13 +83,14 @@ impl Branch {
 }
 
 impl Search<'_> {
-    /// Counts a step, if the budget has one.
+    /// Uses one step of the budget. Returns `None` if the budget is exhausted.
     fn step(&mut self) -> Option<()> {
         self.steps_left = self.steps_left.checked_sub(1)?;
         Some(())
     }
 
-    /// Adds what the open operations on this item alone can make of its possibilities, in any order.
+    /// Extends an item's possibilities with every result of applying its open single-item
+    /// operations, in any order.
     fn with_open_operations(
         &mut self,
         item: usize,

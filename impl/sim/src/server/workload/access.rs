@@ -1,9 +1,11 @@
-//! Users that are given one partition key of a table, and lose it again. They read and write, on any machine.
+//! Tests access control with users who are granted one partition key of a table, and later lose
+//! that right. The users read and write through any machine.
 //!
-//! * `ACCESS-1` a user reads and writes no other key, by any operation;
+//! * `ACCESS-1` a user cannot read or write any other key, by any operation;
 //! * `ACCESS-2` no request that begins more than the grace period after a revocation succeeds;
-//! * `ACCESS-3` no request that begins so long after a grant is denied;
-//! * `ACCESS-4` the cluster lists the keys that were created and not deleted, and no machine knows any other.
+//! * `ACCESS-3` no request that begins more than the grace period after a grant is denied;
+//! * `ACCESS-4` the cluster lists the access keys that were created and not deleted, and no machine
+//!   accepts any other key.
 
 use super::audit::{ATTEMPTS_MAX, RETRY_MS, served};
 use super::reads::premises_of;
@@ -30,28 +32,28 @@ pub(in crate::server) const ACCESS_EVENTS: [&str; 6] = [
     "access: a user writes",
 ];
 
-/// The user with this number gets its right from the table's policy, or loses it by that policy.
+/// The number of the user whose right is granted or revoked by the table's resource policy.
 const BY_RESOURCE: usize = 0;
 
 /// An access key and its secret.
 type Credentials = (String, String);
 
-/// Whether a key must still exist.
+/// Whether an access key must still exist.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Kept,
-    /// Its deletion has begun.
+    /// The key's deletion has begun.
     Deleted,
-    /// It is from before a disaster, and has not been seen since.
+    /// The key was created before a disaster and has not been seen since, so it may be lost.
     Exposed,
 }
 
-/// The keys that were created.
+/// The access keys that were created.
 #[derive(Default)]
 pub(super) struct Keys(RefCell<Vec<(Credentials, Fate)>>);
 
 impl Keys {
-    /// Notes that a disaster may have taken any key.
+    /// Records that a disaster may have lost any key.
     pub(super) fn expose_all(&self) {
         let mut keys = self.0.borrow_mut();
         keys.iter_mut().filter(|it| it.1 == Fate::Kept).for_each(|it| it.1 = Fate::Exposed);
@@ -78,7 +80,8 @@ impl Workload {
         end_ms: u64,
     ) {
         let mut operator = Client::new(&world, Rc::clone(&self), 70 + number);
-        // A change of unknown outcome may take effect at any time, so its user is given up.
+        // Each round uses a new user. A change of unknown outcome may take effect at any time, so
+        // the round then abandons its user.
         let until_ms = world.record.now_ms().midpoint(end_ms);
         while world.record.now_ms() < until_ms {
             sleep_ms(operator.random.between(100, 600)).await;
@@ -94,14 +97,15 @@ impl Client {
         let body = command.to_string();
         let request = Outgoing::Http(("POST", "/ringleader/access"), &[], body.as_bytes());
         let reply = self.send("request: a route for operators", request).await;
-        // The workload sends a command only after those that it rests on have succeeded.
+        // No command may be refused, because the workload sends it only after its prerequisites
+        // have succeeded.
         if reply.status != 200 && !reply.is_unavailable() {
             self.world.record.fail("VALID-1", format!("{command} is refused: {}", reply.body));
         }
         (reply.status == 200).then_some(reply.body)
     }
 
-    /// Returns the name and the key of a new user, who may do nothing.
+    /// Creates a user without any rights, and returns the user's name and access key.
     async fn create_user(&mut self) -> Option<(String, Credentials)> {
         let user = format!("user{}", self.world.next_moment());
         self.manage(json!({ "command": "create-user", "user": user })).await?;
@@ -131,7 +135,7 @@ impl Client {
         self.only_machine = None;
     }
 
-    /// `ACCESS-4`, for a cluster that has settled.
+    /// Checks `ACCESS-4` in a settled cluster.
     pub(super) async fn audit_keys(&mut self) {
         let keys = self.shared.keys.0.borrow().clone();
         if keys.is_empty() {
@@ -172,7 +176,8 @@ impl Client {
         (self.only_machine, self.connections.key) = (None, root);
     }
 
-    /// Gives a user its key by a policy of either kind, or replaces that policy by one that does not.
+    /// Writes a policy that allows or denies a user's partition key, according to `effect`. For
+    /// `BY_RESOURCE` this is the table's policy, and otherwise the user's own policy.
     async fn set_right(
         &mut self,
         (number, user): (usize, &str),
@@ -204,7 +209,8 @@ impl Client {
         let (world, table) = (Rc::clone(&self.world), self.any_table());
         let (user, key) = &self.create_user().await?;
         self.set_right((number, user), &table, "Allow").await?;
-        // The table's denial must then outweigh the user's own policy.
+        // Sometimes grant the right in both policies. The table's denial must later override the
+        // user's own policy.
         let has_both = number == BY_RESOURCE && self.percent(50);
         if number == BY_RESOURCE {
             self.manage(json!({ "command": "audit", "table": table.name })).await;
@@ -283,7 +289,8 @@ impl Client {
         }
     }
 
-    /// Writes its own item, or also one that it may not write. A write that must be denied is not recorded, so no read may
+    /// Writes the user's own item if `is_own` is set. Otherwise writes a forbidden item, possibly
+    /// together with the user's own. A write that must be denied is not recorded, so no read may
     /// ever show it.
     async fn probe_write(&mut self, table: &Rc<Table>, is_own: bool) -> (&'static str, Reply) {
         let mut partitions = vec![u64::from(!is_own)];
@@ -327,7 +334,8 @@ impl Client {
         (operation, reply)
     }
 
-    /// Reads and writes for a while. Returns the answers for its own key, each with whether the grace period had passed.
+    /// Reads and writes as the user for `duration_ms`. Returns the replies for the user's own key,
+    /// each with whether the grace period had passed.
     async fn probe(&mut self, table: &Rc<Table>, duration_ms: u64) -> Vec<(bool, Reply)> {
         let (world, mut replies) = (Rc::clone(&self.world), Vec::new());
         let (begun_ms, name) = (world.record.now_ms(), &table.name);

@@ -1,4 +1,5 @@
-//! The last client of a run. It reads every item, index and stream of a cluster that has settled, and writes again.
+//! The auditor, which is the last client of a run. It reads every item, index and stream of the
+//! settled cluster, and then checks that writes still work.
 
 use super::Client;
 use super::reads::{Pages, SEGMENTS, segment};
@@ -11,17 +12,20 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A request may still be throttled, or meet a connection that died during the faults.
+/// How often the auditor tries a request. A request may still be throttled, or use a connection
+/// that died during the faults.
 pub(super) const ATTEMPTS_MAX: usize = 20;
 pub(super) const RETRY_MS: u64 = 500;
 
-/// An item is removed so long after it has expired at the latest.
+/// The longest time that an item may remain after it has expired.
 const EXPIRY_SECONDS_MAX: u64 = 3;
 
-/// The pause before the audit outlasts a cache's entries if their TTL is at most this long.
+/// The longest cache TTL for which all cached entries have expired during the pause before the
+/// audit.
 const OUTLASTED_TTL_SECONDS: u64 = 2;
 
-/// Evaluates a request until it gives something, and otherwise fails the run and returns.
+/// Repeats a request until it yields `Some`. After `ATTEMPTS_MAX` attempts, fails the run and
+/// returns from the calling function.
 macro_rules! served {
     ($client:expr, $request:expr) => {{
         let mut attempts = 0;
@@ -94,7 +98,7 @@ impl Client {
         self.compare(("PAGE", "a parallel scan"), &rows, &all);
         served!(self, self.audit_stream(table, &all).await.then_some(()));
         let body = json!({ "TableName": table.name });
-        // A count is an estimate for a moment after a split.
+        // Retry, because the count is an estimate for a short time after a split.
         let mut counted = Value::Null;
         for _ in 0..ATTEMPTS_MAX {
             counted = self.call("DescribeTable", &body).await.body["Table"]["ItemCount"].clone();
@@ -107,7 +111,7 @@ impl Client {
         self.world.record.fail("COUNT", detail);
     }
 
-    /// The rows are exactly the expected items.
+    /// Checks that the rows are exactly the expected items.
     pub(super) fn compare(
         &self,
         (check, what): (&str, &str),
@@ -124,7 +128,7 @@ impl Client {
         }
     }
 
-    /// Writes and transactions succeed again.
+    /// Checks that writes and transactions succeed again.
     pub(super) async fn audit_writes(&mut self) {
         if !self.shared.tables.borrow().is_empty() {
             served!(self, (self.write().await == Outcome::Done).then_some(()));
@@ -133,7 +137,7 @@ impl Client {
         }
     }
 
-    /// No item has outlived its time, or the table that it was written to.
+    /// Checks that no item has outlived its time to live, or the table that it was written to.
     fn check_items(&self, table: &Table, pages: &Pages) {
         let (record, writes) = (&self.world.record, self.shared.history.borrow().writes());
         for (key, item) in &pages.items {

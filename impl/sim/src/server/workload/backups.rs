@@ -1,4 +1,5 @@
-//! Backups and point-in-time recovery. Whatever comes back from the archive is compared with the history.
+//! The workload for backups and point-in-time recovery. All data that comes back from the archive
+//! is compared with the history.
 //!
 //! | module | holds |
 //! |---|---|
@@ -28,27 +29,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long times can be restored, and system backups are kept.
+/// How long a point in time stays restorable, and how long system backups are kept.
 const RETENTION_MS: u64 = 35 * 86_400_000;
 
-/// A fault of the object store or a delay may make the archive seem unusable for so long afterwards.
+/// How long the archive may still seem unusable after a fault of the object store, or after a
+/// delay.
 const ARCHIVE_RECOVERY_MS: u64 = 10_000;
 
-/// The items of a table, each by its value.
+/// The value of each item of a table.
 type Values = BTreeMap<Key, u64>;
 
 /// The first and the last time that can be restored, in milliseconds since 1970.
 type Window = (u64, u64);
 
-/// What the clients have learned from the archive.
+/// The data and facts that the clients have obtained from the archive.
 #[derive(Default)]
 pub(super) struct Archive {
-    /// By table and time.
+    /// The restored or exported contents, keyed by table and point in time.
     times: RefCell<BTreeMap<(usize, u64), Values>>,
-    /// By the backup's resource name.
+    /// The restored contents of each backup, keyed by the backup's ARN.
     backups: RefCell<BTreeMap<String, Snapshot>>,
     drills: RefCell<Vec<drill::Drill>>,
-    /// The gaps that the tables have been described with.
+    /// The gaps between restorable windows that the tables' descriptions have shown.
     gaps: RefCell<BTreeSet<(usize, Window)>>,
     /// The tables that must have a system backup, and the moments at which their deletions began.
     pub(super) deleted: RefCell<Vec<(Rc<Table>, u64)>>,
@@ -56,8 +58,8 @@ pub(super) struct Archive {
     emptied: RefCell<BTreeSet<String>>,
     /// The names of the backups whose creation was refused.
     refused: RefCell<Vec<Value>>,
-    /// The names of the backups that were recorded, and withdrawn before their refusal. The withdrawal is a write, which
-    /// a disaster may lose.
+    /// The names of the backups that were recorded, but then withdrawn and refused. The withdrawal
+    /// is a write, so a disaster may lose it.
     pub(super) withdrawn: RefCell<Vec<Value>>,
     /// When a request last ended with an unknown outcome.
     unknown_ms: Cell<Option<u64>>,
@@ -77,7 +79,8 @@ impl Archive {
             })
         };
         for (&(table, unix_ms), values) in self.times.borrow().iter() {
-            // A time that only a wrong clock has reached is no moment of the run, but its transactions are whole.
+            // A time that only a wrong clock has reached corresponds to no moment of the run. Check
+            // only that its transactions are complete.
             let is_ahead = unix_ms > world.latest_ms() && world.wrong_time().is_some();
             let span = if record.excuses(Exemption::WrongTime, is_ahead) {
                 (0, u64::MAX)
@@ -99,7 +102,8 @@ impl Archive {
         self.check_gaps(world, history)
     }
 
-    /// A gap must lie around a write that may have filled a small backlog, or around a wrong time.
+    /// Checks that each gap has a cause. It must lie around a write that may have filled a small
+    /// backlog, or around a wrong time.
     fn check_gaps(&self, world: &World, history: &History) -> Result<(), Finding> {
         let (record, writes) = (&world.record, history.writes());
         for &(table, (from_ms, to_ms)) in self.gaps.borrow().iter() {
@@ -125,7 +129,7 @@ impl Archive {
 pub(super) struct Begun {
     arn: Value,
     invoked: u64,
-    /// Whether the deletion of its table had begun by then.
+    /// Whether the deletion of the table had begun when `CreateBackup` returned.
     met_deletion: bool,
 }
 
@@ -143,7 +147,8 @@ impl Source {
         Self { table: Rc::clone(table), recovery, world: Rc::clone(world), since }
     }
 
-    /// Whether recovery has been on ever since, and no time has expired.
+    /// Returns whether recovery has been on since the operation began, and no restorable time has
+    /// expired.
     fn is_recoverable(&self) -> bool {
         self.table.life.get() == Life::Active
             && !self.world.has_jumped_since(self.since)
@@ -151,9 +156,10 @@ impl Source {
             && self.recovery == self.table.recovery.get()
     }
 
-    /// Returns what explains that a restore or an export is refused, if anything does.
+    /// Returns the exemption that explains the refusal of a restore or an export, if there is one.
     fn excuse(&self, refusal: &Reply) -> Option<Exemption> {
-        // The times that a wrong clock has left in a window go when the cluster undoes them.
+        // A wrong clock may have added times to a window. Those times stop being restorable when
+        // the cluster corrects them.
         let is_undone =
             refusal.body["message"].as_str().is_some_and(|it| it.contains("is not restorable"))
                 && self.world.was_misdated_since(self.world.ms_of(self.since).unwrap_or(0));
@@ -200,7 +206,7 @@ impl Client {
         }
     }
 
-    /// Repeats a request until it succeeds or is refused for a reason.
+    /// Repeats a request until it succeeds, or is refused for a reason that is not transient.
     pub(super) async fn insist(&mut self, operation: &str, body: &Value) -> Reply {
         loop {
             let reply = self.attempt(operation, body).await;
@@ -219,7 +225,7 @@ impl Client {
         reply
     }
 
-    /// Whether the object store has failed lately, or a pause has made it seem slow.
+    /// Returns whether the object store has failed recently, or a pause has made it seem slow.
     pub(super) fn has_archive_failed(&self) -> bool {
         let (world, delayed_ms) = (&self.world, self.world.delayed_until_ms.get());
         let since_ms = world.record.now_ms().saturating_sub(ARCHIVE_RECOVERY_MS);
@@ -237,7 +243,7 @@ impl Client {
         self.world.record.excuses(exemption, applies)
     }
 
-    /// The body of a success. A refusal without an excuse is a violation.
+    /// Returns the body of a successful reply. A refusal fails the run unless `excuse` is given.
     fn accepted(&self, operation: &str, reply: Reply, excuse: Option<Exemption>) -> Option<Value> {
         if reply.status != 200 && !excuse.is_some_and(|it| self.world.record.excuses(it, true)) {
             let detail = format!("a valid {operation} is refused: {}", reply.body);
@@ -246,7 +252,7 @@ impl Client {
         (reply.status == 200).then_some(reply.body)
     }
 
-    /// The answer to a request that must succeed.
+    /// Sends a request that must succeed, and returns the response body.
     pub(super) async fn demand(&mut self, operation: &str, body: &Value) -> Value {
         let reply = self.insist(operation, body).await;
         self.accepted(operation, reply, None).unwrap_or_default()
@@ -272,7 +278,7 @@ impl Client {
         }
     }
 
-    /// What can be restored, oldest first.
+    /// Returns the table's restorable windows, oldest first.
     async fn windows(&mut self, source: &Source) -> Vec<Window> {
         let body = json!({ "TableName": source.table.name });
         let body = self.insist("DescribeContinuousBackups", &body).await.body;
@@ -293,9 +299,10 @@ impl Client {
         windows
     }
 
-    /// An end of a window, a time that was read before, or any.
+    /// Chooses a time in a window: one of its ends, a time that was read before, or a random time.
     fn some_time(&mut self, table: &Table, (from, to): Window) -> u64 {
-        // Once the window is as long as it may be, its beginning moves on while a request is repeated.
+        // Avoid the start of a window that has reached its maximum length, because that start moves
+        // forward while a request is retried.
         let is_full =
             self.world.skipped.get().0 > RETENTION_MS || to - from + 3_600_000 > RETENTION_MS;
         let from = if is_full { to.min(from + 3_600_000) } else { from };
@@ -310,7 +317,8 @@ impl Client {
         }
     }
 
-    /// Each item must be as it was written, and come once.
+    /// Returns the values of some items. Checks that each item is as it was written, and appears
+    /// only once.
     fn values_of<'i>(&self, items: impl IntoIterator<Item = &'i Value>) -> Values {
         let mut values = Values::new();
         for (key, value) in items.into_iter().filter_map(|it| key_in(it).zip(self.value_of(it))) {
@@ -321,7 +329,7 @@ impl Client {
         values
     }
 
-    /// Counts a comparison, which must find no difference.
+    /// Checks that `found` equals `expected`, and counts the comparison under `name`.
     fn compare_values(&self, name: &'static str, found: &Values, expected: &Values) {
         self.world.record.count(name);
         if found != expected {
@@ -337,7 +345,7 @@ impl Client {
         }
     }
 
-    /// Restores a time, or else the latest.
+    /// Restores the table to `time`, or to the latest restorable time if `time` is `None`.
     async fn restore_time(&mut self, source: &Source, time: Option<u64>) -> Option<()> {
         let mut body = json!({ "SourceTableName": source.table.name });
         match time {
@@ -429,7 +437,7 @@ impl Client {
         }
     }
 
-    /// Restores a backup that must hold every write from before a moment.
+    /// Restores a backup, which must contain every write from before the moment `since`.
     async fn restore_backup(&mut self, table: &Table, arn: &Value, since: u64) {
         let (span, body) = ((since, self.world.next_moment()), json!({ "BackupArn": arn }));
         if let Some((_, values)) = self.restore("RestoreTableFromBackup", body, &|_| None).await {
@@ -439,7 +447,7 @@ impl Client {
         }
     }
 
-    /// Reads all pages of a list of backups, exports or imports, which are mostly short.
+    /// Reads all pages of a list of backups, exports or imports. Usually asks for short pages.
     async fn list_jobs(&mut self, operation: &str, mut body: Value) -> Vec<Value> {
         let (member, limit, last, start) = match operation {
             "ListBackups" => {

@@ -1,4 +1,4 @@
-//! The clients' part in the checks of sessions and of the router's cache.
+//! The client side of the checks of sessions and of the router's cache.
 
 use super::Client;
 use super::table::{LOCAL_INDEX, Table, number_in};
@@ -17,7 +17,7 @@ pub(in crate::server) const DELETED_ITEM_EVENT: &str = "check: a cached item of 
 /// A router that can reach its cluster learns within this time that a table was deleted elsewhere.
 const LEARNING_MS: u64 = 2_500;
 
-/// How the processes were when a request was sent.
+/// The state of the processes at the time when a request was sent.
 pub(super) struct Before {
     stretches: Vec<Stretch>,
     lapses: BTreeMap<usize, u64>,
@@ -35,17 +35,20 @@ impl Client {
         self.world.setup.cache.map(|_| self.world.setup.router())
     }
 
-    /// Whether its eventually consistent reads promise more than that their values were written.
+    /// Returns whether this client's eventually consistent reads guarantee more than that their
+    /// values were written at some time.
     fn has_guarantees(&self) -> bool {
         self.connections.token.is_some() || self.cache_machine().is_some()
     }
 
-    /// Chooses whether a read is strong. It seldom is if eventual reads have guarantees to check.
+    /// Chooses whether a read is strongly consistent. Strong reads are rarer if the eventual reads
+    /// have guarantees to check.
     pub(super) fn reads_strongly(&mut self, percent: u64) -> bool {
         self.percent(if self.has_guarantees() { percent / 3 } else { percent })
     }
 
-    /// Returns the current stretch of each machine at which this client's reads by an operation must be monotonic.
+    /// Returns the current process of each machine on which this client's reads with `operation`
+    /// must be monotonic.
     fn stretches(&self, operation: &str) -> Vec<Stretch> {
         if self.connections.token.is_some() || !["GetItem", "BatchGetItem"].contains(&operation) {
             return Vec::new();
@@ -84,7 +87,8 @@ impl Client {
         self.shared.history.borrow_mut().note_origin(reply.returned, origin);
     }
 
-    /// Sometimes reads an item through the cache, and has the next write go past the cache.
+    /// Sometimes reads an item through the cache, and then directs the next write to a node, so
+    /// that the cached entry becomes stale.
     pub(super) async fn leave_stale_entry(&mut self, (table, key): &(Rc<Table>, Key)) {
         if self.only_machine.is_none() && self.cache_machine().is_some() && self.percent(25) {
             self.get_key(table, *key, false).await;
@@ -93,7 +97,8 @@ impl Client {
         }
     }
 
-    /// Reads an item that the last operation has written or read, at once: through the cache, or on any machine.
+    /// Immediately rereads an item that the last operation wrote or read, either through the cache
+    /// or on any machine.
     pub(super) async fn read_back(&mut self) {
         let Some(key) = self.last_key.take() else { return };
         let table = self.shared.tables.borrow().values().find(|it| it.number == key.table).cloned();
@@ -114,7 +119,8 @@ impl Client {
         self.last_key.take();
     }
 
-    /// Sometimes reads an item three times while a node lags. The latest machine is the least likely to have a replica.
+    /// Sometimes reads an item three times while a node lags. The reads go to the newest machine,
+    /// which is the least likely to have its own replica.
     async fn read_repeatedly(&mut self, table: &Rc<Table>, key: Key) {
         let lags = self.world.nodes().iter().any(|it| Instant::now() < it.lags_until.get());
         let latest = self.stretches("GetItem").iter().map(|it| it.machine).max();
@@ -126,7 +132,8 @@ impl Client {
         }
     }
 
-    /// Reads an item through the cache, if there is one, and outside the session, which would pass over most entries.
+    /// Reads an item through the cache, if there is one. The read has no session token, because a
+    /// session would bypass most cache entries.
     pub(super) async fn read_cached(&mut self, table: &Rc<Table>, key: Key) {
         if let Some(machine) = self.cache_machine() {
             let usual = (self.only_machine.replace(machine), self.connections.token.take());
@@ -148,12 +155,14 @@ impl Client {
         self.send_batch(&[write]).await;
         let found = self.call("GetItem", &read).await;
         self.only_machine = None;
-        // A write that has taken effect here cannot reach the next table.
+        // Use the item only if the write has taken effect in this table. The write then cannot
+        // reach the next table with this name.
         (number_in(&found.body["Item"], "v") == value).then_some(Planted { read, value })
     }
 
-    /// Looks for a planted item once the next table of the name exists. It is gone for the session that has replaced
-    /// the table, for a cache that has acknowledged the deletion, and for any cache a TTL after `gone_ms`.
+    /// Checks that a planted item is gone once the next table with that name exists. It must be
+    /// gone for the session that replaced the table, for a cache that acknowledged the deletion,
+    /// and for any cache one TTL after `gone_ms`.
     pub(super) async fn check_deleted(
         &mut self,
         planted: Planted,
@@ -161,7 +170,8 @@ impl Client {
         has_passed_cache: bool,
     ) {
         let (world, has_session) = (Rc::clone(&self.world), self.connections.token.is_some());
-        // A read in a session replaces a stale entry, which would hide that the cache has kept the entry.
+        // Sometimes check the cache first. A read in a session replaces a stale entry, which would
+        // hide that the cache had kept the entry.
         let waits_first = self.cache_machine().is_some() && has_session && self.percent(50);
         if waits_first {
             self.await_eviction(&planted, gone_ms).await;
@@ -186,7 +196,8 @@ impl Client {
         }
     }
 
-    /// The cache drops the items of a deleted table soon, or as soon as the faults let the router hear of the deletion.
+    /// Checks that the cache drops the items of a deleted table within `LEARNING_MS`. Faults extend
+    /// that limit, because they may keep the router from learning of the deletion.
     async fn await_eviction(&mut self, planted: &Planted, gone_ms: u64) {
         let (world, token) = (Rc::clone(&self.world), self.connections.token.take());
         self.only_machine = self.cache_machine();
@@ -209,7 +220,7 @@ impl Client {
         (self.only_machine, self.connections.token) = (None, token);
     }
 
-    /// Notes whether the cache has acknowledged a change of a table.
+    /// Records whether the last change of a table was acknowledged by the caching router.
     pub(super) fn note_change(&mut self) {
         self.has_changed_through_cache |= Some(self.last_machine) == self.cache_machine();
     }

@@ -5,20 +5,21 @@ use super::validity::{IndexUse, Premises};
 use super::{Client, Outgoing};
 use serde_json::json;
 
-/// What the body of such an operation names.
+/// The object that the request body of such an operation refers to.
 #[derive(Clone, Copy)]
 pub(in crate::server) enum Subject {
     Nothing,
     Table,
-    /// The table, by its resource name.
+    /// The table, identified by its ARN.
     Resource,
-    /// Something that does not exist: the member for its name, and the end of that name.
+    /// An object that does not exist. The fields are the request member that names the object, and
+    /// the suffix of that name.
     Missing(&'static str, &'static str),
 }
 
 use Subject::{Missing, Nothing, Resource, Table};
 
-/// Each operation with its subject, and the error with which it says that there is no such thing.
+/// Each operation with its subject, and the error that it returns if the subject does not exist.
 pub(in crate::server) const DESCRIPTIONS: [(&str, Subject, &str); 25] = [
     (
         "request: DeleteBackup",
@@ -112,11 +113,12 @@ impl Client {
                     json!([{ "Key": "team", "Value": self.random.below(9).to_string() }]);
             }
             "UntagResource" => body["TagKeys"] = json!(["team"]),
-            // The policy is a register, or gives a user a right.
+            // Keep the policy, because other checks use it as a register or to grant a user a
+            // right.
             "DeleteResourcePolicy" if self.world.setup.users > 0 || table.is_first_of_name => {
                 return;
             }
-            // That is up to the client that changes the table.
+            // Only the client that changes the table may switch its recovery.
             "UpdateContinuousBackups" if self.world.setup.has_archive() => return,
             "UpdateContinuousBackups" => {
                 body["PointInTimeRecoverySpecification"] =

@@ -1,4 +1,5 @@
-//! Dynamo mode: its tables and keys, and the guarantee of each kind of table.
+//! The workload for Dynamo mode. It uses tables and keys, and checks the guarantee of each kind of
+//! table.
 
 mod backups;
 mod remains;
@@ -24,13 +25,14 @@ use std::rc::Rc;
 const KEYS: u64 = 6;
 const REPLICAS: usize = 3;
 
-/// The most siblings of a key. A put that is sent again within the cluster may leave two.
+/// The maximum number of siblings of a key. A put that is resent within the cluster may create two
+/// siblings.
 const SIBLINGS_MAX: usize = 64;
 
 const STRONG: &str = "strong";
 const SIBLINGS: &str = "siblings";
 
-/// The kinds of tables, each as often as it is chosen.
+/// The conflict policies to choose from. A repeated policy is chosen more often.
 const CONFLICTS: [&str; 7] = [
     SIBLINGS,
     SIBLINGS,
@@ -41,7 +43,7 @@ const CONFLICTS: [&str; 7] = [
     "last-write-wins-per-attribute",
 ];
 
-/// One table, from its creation to that of the next one of its name.
+/// One table, from its creation until the next table with the same name is created.
 struct Table {
     number: usize,
     path: String,
@@ -54,7 +56,7 @@ struct Table {
 #[derive(Clone, Copy)]
 struct Quorums {
     query: &'static str,
-    /// Whether each such read overlaps each such write.
+    /// Whether each read with these quorums overlaps each write with these quorums.
     is_strict: bool,
 }
 
@@ -64,7 +66,7 @@ const SLOPPY: Quorums = Quorums { query: "sloppy=true", is_strict: false };
 const SLOPPY_ALL: Quorums = Quorums { query: "sloppy=true&r=3&w=3", is_strict: false };
 const ONE: Quorums = Quorums { query: "sloppy=true&r=1&w=1", is_strict: false };
 
-/// The tables, and what was done with them.
+/// The Dynamo mode tables, and the history of the operations on them.
 #[derive(Default)]
 pub(super) struct Tables {
     latest: RefCell<BTreeMap<usize, Rc<Table>>>,
@@ -91,8 +93,9 @@ fn values_in(reply: &Reply) -> BTreeSet<u64> {
     list(&reply.body["values"]).iter().map(|it| value(it).unwrap_or(u64::MAX)).collect()
 }
 
-/// How far a node's time may be beyond the clocks, for a write since this time. A node whose clock is set goes by its
-/// readings of the others, and drifts on from there.
+/// Returns how far a node's time may be outside the range of the clocks, for a write sent at
+/// `sent_ms`. A node whose clock is stepped relies on its readings of the other clocks, and drifts
+/// further from there.
 fn clock_error_ms(world: &World, sent_ms: u64) -> u64 {
     let is_set = world.had_step(sent_ms, world.record.now_ms());
     if is_set { 2 * READING_ERROR_MS.unsigned_abs() } else { 1 }
@@ -184,7 +187,8 @@ impl Client {
                     && table.conflicts != STRONG
                     && self.percent(60)
                 {
-                    // The node that has coordinated the write has it for certain.
+                    // Read on several nodes, because only the node that coordinated the write is
+                    // certain to have it.
                     for machine in self.world.nodes().iter().take(REPLICAS) {
                         self.only_machine = Some(machine.number);
                         self.get_kv(table, key, ONE, Some(&written)).await;
@@ -313,7 +317,8 @@ impl Client {
         if outcome == Outcome::Done && value.is_some() && table.conflicts == SIBLINGS {
             self.check_durable(&reply, &hung);
         }
-        // A write that the next table of this name refuses may have reached the deleted one before.
+        // Record a refused write anyway if the table is being replaced. The write may have reached
+        // the deleted table before the next table refused it.
         if outcome == Outcome::Refused
             && !self
                 .world
@@ -347,13 +352,15 @@ impl Client {
         returned.map(|_| reply)
     }
 
-    /// The machines whose disks hang, each with the number of its hangs that have ended.
+    /// Returns the machines whose disks hang, each with the number of its earlier hangs that have
+    /// ended.
     fn hung_disks(&self) -> Vec<(usize, u32)> {
         let nodes = self.world.nodes().into_iter().filter(|it| it.disk_hangs.get() > 0);
         nodes.map(|it| (it.number, it.ended_hangs.get())).collect()
     }
 
-    /// `KV-3`: a node whose disk has hung throughout a write is not among those that have acknowledged the write.
+    /// Checks `KV-3`: a node whose disk hung throughout a write is not among the nodes that
+    /// acknowledged the write.
     fn check_durable(&self, reply: &Reply, hung_before: &[(usize, u32)]) {
         let world = &self.world;
         let hung = self.hung_disks().iter().filter(|it| hung_before.contains(it)).count();
@@ -373,7 +380,8 @@ impl Client {
         }
     }
 
-    /// Each key takes a write and answers a read, both with a strict quorum, unless its table is being deleted.
+    /// Checks that each key can be read and written with a strict quorum, unless its table is being
+    /// deleted.
     pub(super) async fn serve_kv_tables(&mut self, unsound: Option<usize>) {
         let tables: Vec<_> = self.shared.kv.latest.borrow().values().cloned().collect();
         for table in &tables {
@@ -399,7 +407,8 @@ impl Client {
         }
     }
 
-    /// The replicas of each key converge without any read, and a last read returns what they hold.
+    /// Checks that the replicas of each key converge without any read repair, and that a final read
+    /// returns what they hold.
     pub(super) async fn audit_kv(&mut self) {
         let tables: Vec<_> = self.shared.kv.latest.borrow().values().cloned().collect();
         for table in &tables {
@@ -442,7 +451,8 @@ impl Client {
         }
     }
 
-    /// A write without a context wins. A write with one would rise above a timestamp from the future, and hide that.
+    /// Checks that a new write without a context wins. A write with a context would be ordered
+    /// after any timestamp from the future, and so would hide such a timestamp.
     async fn audit_timestamp(&mut self, table: &Table, key: Key) {
         served!(self, self.write_kv(table, key, ALL, None).await);
         let reply = served!(self, self.get_kv(table, key, ALL, None).await);
@@ -451,14 +461,14 @@ impl Client {
         self.shared.kv.history.borrow_mut().reads.push(read);
     }
 
-    /// A write that needs all replicas succeeds again.
+    /// Checks that a write that needs all replicas succeeds again.
     pub(super) async fn audit_kv_writes(&mut self) {
         let Some(table) = self.shared.kv.latest.borrow().values().next().cloned() else { return };
         let key = Key { table: table.number, partition: KEYS, sort: 0 };
         served!(self, self.write_kv(&table, key, ALL, None).await);
     }
 
-    /// What each node holds of a key, if anything.
+    /// Returns the values that each node holds for a key. Nodes that hold none are left out.
     async fn copies(&mut self, table: &Table, key: Key) -> Vec<BTreeSet<u64>> {
         let (path, mut copies) = (format!("{}/{key:?}?local=true", table.path), Vec::new());
         for machine in self.world.nodes() {

@@ -1,4 +1,5 @@
-//! Lists of tables and of streams. Each home group has a part of such a list, and no part may be missing.
+//! Checks the lists of tables and of streams. Each home group holds a part of such a list, and no
+//! part may be missing.
 
 use super::table::{Life, Table};
 use super::validity::{Outcome, Premises};
@@ -7,7 +8,8 @@ use serde_json::{Value, json};
 use std::rc::Rc;
 
 impl Client {
-    /// Checks that `ListTables` has those of these tables that exist, and none that is gone.
+    /// Checks that `ListTables` includes each of `tables` that exists, and none that has been
+    /// deleted.
     pub(super) async fn list_tables(&mut self, tables: &[Rc<Table>]) {
         let before: Vec<_> = tables.iter().map(|it| it.life.get()).collect();
         let Some(names) = self.read_list("ListTables", "TableNames", "TableName").await else {
@@ -43,7 +45,8 @@ impl Client {
         }
     }
 
-    /// Reads all pages of a list, whose entries are in `member` and are named by `key`. `None` if a page has failed.
+    /// Reads all pages of a list, whose entries are in `member` and are named by `key`. Returns
+    /// `None` if the request for a page fails.
     async fn read_list(&mut self, operation: &str, member: &str, key: &str) -> Option<Vec<Value>> {
         let (mut body, mut entries) =
             (json!({ "Limit": self.random.pick(&[1, 1, 2, 100]) }), Vec::new());

@@ -1,4 +1,5 @@
-//! The clients. They use the whole API through any node, check each answer, and record the history.
+//! The simulated clients. They use the whole API through any node, check each answer, and record
+//! the history.
 
 mod access;
 mod audit;
@@ -45,10 +46,12 @@ const AUDITOR: usize = 99;
 /// A write that was refused: its item, its value, and the moments of its request and its answer.
 type RefusedWrite = (Key, Option<u64>, (u64, u64));
 
-/// A write of an operation that has not ended, and the moment at which it was made up.
+/// A write of an operation that is still in progress, and the moment at which the client generated
+/// that write.
 type OpenWrite = (Key, Access, u64);
 
-/// The operations of the workload beside [`DESCRIPTIONS`], by the names under which they are counted.
+/// The workload's operations other than [`DESCRIPTIONS`], by the names under which they are
+/// counted.
 pub(super) const REQUESTS: [&str; 36] = [
     "request: BatchExecuteStatement",
     "request: BatchGetItem",
@@ -88,31 +91,33 @@ pub(super) const REQUESTS: [&str; 36] = [
     "request: DELETE /kv/{table}/{key}",
 ];
 
-/// What all clients know.
+/// The state that all clients share.
 #[derive(Default)]
 pub(super) struct Workload {
     history: RefCell<History>,
-    /// The latest table of each name that was created.
+    /// The most recently created table of each name.
     tables: RefCell<BTreeMap<usize, Rc<Table>>>,
     kv: kv::Tables,
     archive: backups::Archive,
-    /// How many tables of either kind there have been.
+    /// The number of tables created so far, including Dynamo mode tables.
     table_count: Cell<usize>,
-    /// Each item that was sent, by its value.
+    /// Every item that was sent, indexed by its value.
     items: RefCell<Vec<Value>>,
-    /// When each of those items was made up: the true second, and the virtual time.
+    /// When each item in `items` was generated, as a true Unix time in seconds and as a virtual
+    /// time.
     born: RefCell<BTreeMap<u64, (u64, u64)>>,
     /// The item of the last acknowledged write.
     last_written: RefCell<Option<(Rc<Table>, Key)>>,
     refused: RefCell<Vec<RefusedWrite>>,
-    /// The last value seen of each item, for conditions that mostly hold.
+    /// The last value seen of each item. Clients use it to build conditions that usually hold.
     latest: RefCell<BTreeMap<Key, Option<u64>>>,
-    /// The values of the transactions whose token may have been deleted with a table before they were repeated.
+    /// The values written by transactions that may have run twice, because their token may have
+    /// been deleted with a table before they were retried.
     repeatable: RefCell<BTreeSet<u64>>,
-    /// The values of the transactions with an attempt whose outcome is unknown. That attempt may run after a later one
-    /// has succeeded, and only its token then keeps it from taking effect.
+    /// The values written by transactions that have an attempt of unknown outcome. That attempt may
+    /// run after a later attempt has succeeded, and then only the token prevents a second effect.
     straggling: RefCell<BTreeSet<u64>>,
-    /// The writes of each client's present operation.
+    /// The writes of each client's current operation.
     open: RefCell<BTreeMap<usize, Vec<OpenWrite>>>,
     /// The token of a transaction, and the moment of its last use.
     token: RefCell<Option<(String, u64)>>,
@@ -127,30 +132,31 @@ struct Client {
     random: Random,
     connections: Connections,
     has_failed: bool,
-    /// The name of its last request that did not succeed.
+    /// The name of the client's last request that did not succeed.
     last_unserved: &'static str,
-    /// The machine that gets most of its requests.
+    /// The machine that gets most of the client's requests.
     favorite: usize,
-    /// The only table that it uses for now, if there is one.
+    /// If set, the only table that the client uses for now.
     only_table: Option<Rc<Table>>,
-    /// The machine that gets all its requests, if it has one.
+    /// If set, the machine that gets all of the client's requests.
     only_machine: Option<usize>,
-    /// When its last change of a table ended with an unknown outcome, if it did.
+    /// The time at which the client's last change of a table ended, if its outcome is unknown.
     unknown_change_ms: Option<u64>,
     number: usize,
-    /// The machine that got its last request.
+    /// The machine that got the client's last request.
     last_machine: usize,
-    /// The last item that it has written or read.
+    /// The last item that the client has written or read.
     last_key: Cell<Option<Key>>,
-    /// The items of its last writes that have not succeeded.
+    /// The items of the client's recent writes that did not succeed.
     doubted: RefCell<Vec<(Rc<Table>, Key)>>,
-    /// Whether the router's cache has acknowledged one of its changes of a table.
+    /// Whether one of the client's table changes has been acknowledged by the caching router.
     has_changed_through_cache: bool,
 }
 
 impl Workload {
-    /// Runs one client's operations. After the first [`CLIENTS`] comes one that changes each table. The last
-    /// operation of any client is planned for `end_ms`.
+    /// Runs one client's operations. The first [`CLIENTS`] clients use items, and each table has
+    /// one further client that changes it. `end_ms` is the planned time of the last operation of
+    /// any client.
     pub(super) async fn run_client(
         self: Rc<Self>,
         world: Rc<World>,
@@ -176,7 +182,8 @@ impl Workload {
         for PlannedOperation { at_ms, kind, seed, .. } in plan {
             world.sleep_until_ms(at_ms).await;
             client.random = Random::new(seed);
-            // A deletion that has fallen so far behind would only keep the audit from seeing what the faults did.
+            // Skip a deletion that is this far behind its plan. It would only keep the audit from
+            // seeing the effects of the faults.
             let deletes = matches!(kind, Kind::Schema(Change::Recreate, _) | Kind::RecreateKv(_));
             if !deletes || world.record.now_ms() < end_ms {
                 client.perform(kind).await;
@@ -214,12 +221,12 @@ impl Workload {
         self.archive.check(world, &self.history.borrow())
     }
 
-    /// Tells the history which items may have expired by now.
+    /// Updates the history with the items that may have expired by now.
     fn pass_time(&self, world: &World) {
         self.history.borrow_mut().pass_time(world.latest_ms() / 1_000, world.next_moment());
     }
 
-    /// The tables that exist, and how many global indexes each has.
+    /// Returns the existing tables, each with its number of global indexes.
     pub(super) fn index_counts(&self) -> BTreeMap<String, usize> {
         let count = |it: &Rc<Table>| {
             (it.name.clone(), it.extra_indexes + usize::from(it.index.get().0 == Some(true)))
@@ -288,7 +295,7 @@ impl Client {
         self.random.below(100) < chance
     }
 
-    /// The latest table of some name. It may be gone.
+    /// Returns the latest table of a random name. That table may have been deleted.
     fn any_table(&mut self) -> Rc<Table> {
         if let Some(table) = &self.only_table {
             return Rc::clone(table);
@@ -297,7 +304,7 @@ impl Client {
         Rc::clone(&tables[self.random.index(tables.len())])
     }
 
-    /// Up to so many different items, of any tables.
+    /// Chooses up to `most` distinct items, from any tables.
     fn some_keys(&mut self, most: u64) -> Vec<(Rc<Table>, Key)> {
         let mut keys = Vec::<(_, Key)>::new();
         for _ in 0..self.random.between(most.div_ceil(2), most) {
@@ -312,8 +319,9 @@ impl Client {
         keys
     }
 
-    /// The items of a batch or a transaction: up to `usual`, or in some runs as many as the request may have. `limits`
-    /// are that number for small items, and for the largest ones.
+    /// Chooses the items of a batch or a transaction. Normally there are up to `usual` items, but
+    /// some runs use as many as the request allows. `limits` gives that maximum, first for small
+    /// items and then for the largest items.
     fn many_keys(&mut self, usual: u64, limits: [usize; 2]) -> Vec<(Rc<Table>, Key)> {
         let theme = self.world.setup.theme;
         if !matches!(theme, Theme::Wide | Theme::Large) || self.percent(60) {
@@ -328,7 +336,8 @@ impl Client {
         keys
     }
 
-    /// The machine for the next request. A client whose last request got no answer tries any.
+    /// Chooses the machine for the next request. A client whose last request got no answer picks a
+    /// random machine.
     fn choose_machine(&mut self) -> usize {
         let (machines, setup) = (self.world.machines(), &self.world.setup);
         let roams =
@@ -338,7 +347,8 @@ impl Client {
         favorite.unwrap_or(&machines[self.random.index(machines.len())]).number
     }
 
-    /// Chooses a machine for a read that follows a change. It is mostly one that lags, if any does.
+    /// Chooses a machine for a read that follows a change. Prefers a lagging machine, if there is
+    /// one.
     fn stale_machine(&mut self) -> usize {
         let mut machines = self.world.machines();
         let lags = |it: &Rc<Machine>| Instant::now() < it.lags_until.get();
@@ -348,7 +358,8 @@ impl Client {
         machines[self.random.index(machines.len())].number
     }
 
-    /// Sends a request to the first machine that takes a connection. It is counted if it succeeds.
+    /// Sends a request to the first machine that accepts a connection. A successful request is
+    /// counted under `name`.
     async fn send(&mut self, name: &'static str, request: Outgoing<'_>) -> Reply {
         for _ in 0..6 {
             let machine = self.only_machine.unwrap_or_else(|| self.choose_machine());
@@ -389,7 +400,7 @@ impl Client {
         reply
     }
 
-    /// Chooses between HTTP and the native protocol.
+    /// Calls an operation over either HTTP or the native protocol, chosen at random.
     async fn call_by_any_protocol(&mut self, operation: &str, body: &Value) -> Reply {
         let mut names = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
         let name = names.find(|it| it.strip_prefix("request: ") == Some(operation));
@@ -399,7 +410,7 @@ impl Client {
         if !is_stream && self.percent(self.world.setup.native_percent) {
             self.world.record.count("request: native protocol");
             let reply = self.send(name, Outgoing::Native(operation, body.as_bytes())).await;
-            // The native protocol has a smaller budget of memory for one request.
+            // Fall back to HTTP if the request exceeds the native protocol's smaller memory limit.
             if !reply.body["message"].as_str().is_some_and(|it| it.ends_with("HTTP allows more")) {
                 return reply;
             }
@@ -412,7 +423,8 @@ impl Client {
         self.send(name, Outgoing::Http(("POST", "/"), &headers, body.as_bytes())).await
     }
 
-    /// The value of an item in an answer. The item must be as it was written.
+    /// Returns the value of an item in an answer, and checks that the item is exactly as it was
+    /// written.
     fn value_of(&self, item: &Value) -> Option<u64> {
         item.as_object()?;
         let value = table::number_in(item, "v");
@@ -449,7 +461,7 @@ impl Client {
         });
     }
 
-    /// Records what an answer has for an item.
+    /// Records in the history the value that an answer returned for an item.
     fn record_read(
         &self,
         name: &'static str,
@@ -469,7 +481,7 @@ enum Outgoing<'a> {
     Native(&'a str, &'a [u8]),
 }
 
-/// The members of a JSON array, or none.
+/// Returns the elements of a JSON array, or an empty slice for any other value.
 pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

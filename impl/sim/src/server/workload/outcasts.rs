@@ -1,16 +1,17 @@
-//! Strong reads of what was just written, at the nodes that cannot have it. Other clients soon leave such a node.
+//! Sends strong reads of just-written items to *outcasts*, which are nodes that lag or are cut off
+//! and so cannot have those writes. The other clients would soon stop using such a node.
 
 use super::{Client, Workload};
 use crate::server::world::{World, sleep_ms};
 use std::rc::Rc;
 use tokio::time::Instant;
 
-/// The number of the first of these clients.
+/// The client number of the first of the clients that read at outcasts.
 const FIRST: usize = 90;
 
 const LOOK_INTERVAL_MS: u64 = 300;
 
-/// The nodes that lag, or that a fault has cut off from most others.
+/// Returns the nodes that lag, or that a fault has cut off from most other nodes.
 fn outcasts(world: &World) -> Vec<usize> {
     let nodes = world.nodes();
     let is_cut_off = |number| {
@@ -23,7 +24,8 @@ fn outcasts(world: &World) -> Vec<usize> {
 }
 
 impl Workload {
-    /// Runs two clients, because a read without a leader takes seconds.
+    /// Reads at outcasts until `end_ms`. Uses two clients, because a read without a leader takes
+    /// seconds.
     pub(in crate::server) async fn read_at_outcasts(self: Rc<Self>, world: Rc<World>, end_ms: u64) {
         let [first, second] = [0, 1].map(|it| Client::new(&world, Rc::clone(&self), FIRST + it));
         tokio::join!(

@@ -1,4 +1,4 @@
-//! Reads of items: alone, in batches, in transactions, and by pages.
+//! Reads items singly, in batches, in transactions, and in pages of queries and scans.
 
 use super::table::{
     CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Life, SORT_KEYS, Table, category, key_in, number_in,
@@ -12,16 +12,17 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// The items of all pages, and the moments at which the first was asked for and the last had come.
+/// The items of all pages of a query or scan, with the moments at which the first page was
+/// requested and the last page arrived.
 pub(super) struct Pages {
     pub(super) items: BTreeMap<Key, Value>,
-    /// Their items in order, with those that came twice.
+    /// The items in the order in which they arrived, including duplicates.
     pub(super) rows: Vec<Value>,
     span: (u64, Option<u64>),
     count: usize,
 }
 
-/// The parts of a parallel scan.
+/// The number of segments of a parallel scan.
 pub(super) const SEGMENTS: u64 = 3;
 
 pub(super) fn segment(number: u64) -> Value {
@@ -48,7 +49,7 @@ impl Client {
         self.get_key(&table, key, is_strong).await;
     }
 
-    /// Returns whether the read has succeeded.
+    /// Reads an item, and returns whether the read succeeded.
     pub(super) async fn get_key(&mut self, table: &Rc<Table>, key: Key, is_strong: bool) -> bool {
         let (name, premises) = ("GetItem", premises_of([table], is_strong));
         let body =
@@ -141,7 +142,7 @@ impl Client {
         self.query_category(&table, number).await;
     }
 
-    /// Reads the entries of the global index with one key.
+    /// Queries the global index for one category.
     pub(super) async fn query_category(&mut self, table: &Rc<Table>, number: u64) -> Option<Pages> {
         let body = json!({
             "IndexName": GLOBAL_INDEX,
@@ -155,7 +156,7 @@ impl Client {
         Some(pages)
     }
 
-    /// Reads the items with the partition key of this one.
+    /// Queries the items that have the same partition key as `key`.
     pub(super) async fn query_key(&mut self, table: &Rc<Table>, key: Key, is_strong: bool) {
         let (is_forward, is_local) = (self.percent(50), table.has_local_index && self.percent(50));
         let mut body = json!({
@@ -208,7 +209,8 @@ impl Client {
         self.read_pages("Scan", &table, body).await;
     }
 
-    /// Reads the local index consistently. An item may move within that index between two pages.
+    /// Scans the local index consistently. Only a single-page result is recorded, because an item
+    /// may move within the index between two pages.
     pub(super) async fn scan_local_index(&mut self, table: &Rc<Table>) {
         let body = json!({ "IndexName": LOCAL_INDEX, "ConsistentRead": true });
         if let Some(pages) = self.read_pages("Scan", table, body).await.filter(|it| it.count == 1) {
@@ -225,14 +227,15 @@ impl Client {
         Some(pages)
     }
 
-    /// Records that consistent pages have shown these items at one moment, or have lacked them.
+    /// Records a consistent read of `keys` at a single moment, with each item as the pages showed
+    /// it, or as absent.
     fn record_pages(&self, name: &'static str, pages: &Pages, keys: impl Iterator<Item = Key>) {
         let read =
             |key| (key, Access::Read(pages.items.get(&key).and_then(|it| self.value_of(it))));
         self.record(name, Level::Committed, pages.span, keys.map(read).collect());
     }
 
-    /// Reads all pages of a query or a scan. `None` if one has failed.
+    /// Reads all pages of a query or a scan. Returns `None` if the request for a page fails.
     pub(super) async fn read_pages(
         &mut self,
         name: &'static str,
@@ -279,8 +282,10 @@ impl Client {
             }
             (pages.span.1, pages.count) = (Some(reply.returned), pages.count + 1);
             match reply.body.get("LastEvaluatedKey") {
-                // A replica that lags may show an earlier table, whose keys the next page would refuse. No replica
-                // lags in the audit, where such a key is that of a late write for the earlier table.
+                // A lagging replica may return a key of an earlier table with this name, and the
+                // request for the next page would refuse that key. This does not apply to the
+                // audit, in which no replica lags. There, such a key comes from a late write that
+                // was meant for the earlier table.
                 Some(last)
                     if key_in(last).is_some_and(|it| it.table != table.number)
                         && !is_strong

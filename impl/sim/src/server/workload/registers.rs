@@ -1,5 +1,5 @@
-//! A tag and the policy of a table, used as registers. Their histories show whether the answers to changes of a schema
-//! are true.
+//! Uses a table's tag and its policy as registers. Their histories show whether the responses to
+//! schema changes are truthful.
 
 use super::table::{Life, Table};
 use super::validity::{IndexUse, Outcome, Premises};
@@ -19,7 +19,7 @@ impl Register {
         Key { table: table.register_number, partition: self as u64, sort: 0 }
     }
 
-    /// The operation and the body that set or remove the value.
+    /// Returns the operation and the request body that set or remove the register's value.
     fn change(self, table: &Table, value: Option<u64>) -> (&'static str, Value) {
         let mut body = json!({ "ResourceArn": table.arn() });
         let operation = match (self, value) {
@@ -68,16 +68,18 @@ impl Register {
     }
 }
 
-/// A late change may reach the next table of a name, so each table's tag has a name of its own.
+/// Returns the name of a table's tag. Each table uses a different name, because a late change may
+/// reach the next table with the same name.
 fn tag_of(table: &Table) -> String {
     format!("tag{}", table.register_number)
 }
 
 impl Client {
-    /// Mostly changes a register of a table, and then reads the register.
+    /// Reads a register of a table, usually after changing that register.
     pub(super) async fn use_register(&mut self) {
         let table = self.any_table();
-        // Users get their rights from the policy, and a late change of an earlier table would replace it.
+        // Use the policy only if it is safe. Users get their rights from the policy, and a late
+        // change that was meant for an earlier table would replace it.
         let has_policy = self.world.setup.users == 0 && table.is_first_of_name;
         let register =
             if has_policy && self.percent(50) { Register::Policy } else { Register::Tag };

@@ -1,11 +1,12 @@
-//! Checks what must remain after a fault that may lose data by design.
+//! Checks the data that must survive a disaster, which is a fault that may lose data by design.
 //!
-//! * `REMAINS-1` no item is older than on any replica that has survived, and none is back that such a replica had
-//!   deleted. After a restart from old disks, the same holds for the machine that was copied first, when it was copied. A
-//!   survivor cannot tell the end of its log from committed entries, so a write that was refused may be there;
-//! * `REMAINS-2` the same for the keys of Dynamo mode;
-//! * `STREAM-1` a stream leads to what its table holds;
-//! * `INDEX-2` a global index equals its table once the cluster has rebuilt it.
+//! * `REMAINS-1` no item is older than its version on any surviving replica, and no item reappears
+//!   that such a replica had deleted. After a restart from old disks, the reference is the machine
+//!   that was copied first, at the time of its copy. A survivor cannot tell which entries at the
+//!   end of its log are committed, so a refused write may appear;
+//! * `REMAINS-2` the same holds for the keys of Dynamo mode;
+//! * `STREAM-1` the records of a stream lead to the current content of its table;
+//! * `INDEX-2` a global index equals its table once the cluster has rebuilt the index.
 
 use super::audit::{ATTEMPTS_MAX, RETRY_MS, served, values};
 use super::schema::{PENDING_MS, POLL_MS};
@@ -24,17 +25,18 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// What is known to have survived a disaster.
+/// The data that is known to have survived a disaster.
 pub(in crate::server) struct Remains {
     pub(in crate::server) held: Vec<Held>,
-    /// The values that surviving replicas had of the keys of Dynamo mode.
+    /// The values of each Dynamo mode key on the surviving replicas.
     pub(in crate::server) keys: BTreeMap<Key, BTreeSet<u64>>,
 }
 
-/// What one surviving replica had of the items of one table that it owned.
+/// The value that one surviving replica had for each item that it owned in one table.
 pub(in crate::server) type Held = BTreeMap<Key, Option<u64>>;
 
-/// What each replica on a machine has of an item, if it owns the item. A replica that is no member does not count.
+/// Returns the value of an item in each replica on a machine that owns the item. A replica that is
+/// not a member of its group does not count.
 fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId, Option<u64>)>> {
     let (node, body) = (machine.node()?, json!({ "TableName": table.name, "Key": table.key(key) }));
     let Ok(Request::GetItem(get)) = native::parse_json("GetItem", body.to_string().as_bytes())
@@ -55,7 +57,7 @@ fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId,
 }
 
 impl Workload {
-    /// What these machines have applied of the tables that exist.
+    /// Returns the items of the existing tables, as these machines have applied them.
     pub(in crate::server) fn held_by(&self, machines: &[Rc<Machine>]) -> Vec<Held> {
         let mut held = BTreeMap::<_, Held>::new();
         for table in self.tables.borrow().values() {
@@ -70,8 +72,8 @@ impl Workload {
         held.into_values().collect()
     }
 
-    /// Records that all clients have been stopped. Their open writes may take effect, and reads of the present tables
-    /// promise nothing from now on.
+    /// Records that all clients have been stopped. Their pending writes may still take effect, and
+    /// reads of the current tables guarantee nothing from now on.
     pub(in crate::server) fn interrupt(&self, world: &World) {
         let (mut history, now) = (self.history.borrow_mut(), world.next_moment());
         let unknown = |key, access, invoked| Operation {
@@ -125,7 +127,8 @@ impl Workload {
     }
 }
 
-/// Says why an item may not have a value after a disaster, given these writes of each item.
+/// Explains why an item must not have the value `found` after a disaster, given the `writes` of
+/// each item. Returns `None` if the value is allowed.
 fn objection(
     writes: &BTreeMap<Key, Vec<Write>>,
     remains: &Remains,
@@ -138,7 +141,8 @@ fn objection(
     }
     remains.held.iter().find_map(|held| {
         let Some(kept) = *held.get(&key)? else {
-            // A replica that has a write has applied all that its group had acknowledged before.
+            // If a replica has a write, it has also applied everything that its group had
+            // acknowledged before that write began.
             let is_behind = |(other, value): (&Key, &Option<u64>)| {
                 let mut later = of(other).iter().filter(|it| it.value == *value).peekable();
                 let is_later = |it: &Write| sources().all(|source| source.returned < it.invoked);
@@ -152,7 +156,7 @@ fn objection(
 }
 
 impl Client {
-    /// `REMAINS-1`, for one item.
+    /// Checks `REMAINS-1` for one item.
     fn check_item_remains(&self, remains: &Remains, key: Key, found: Option<u64>) {
         let (record, mut writes) = (&self.world.record, self.shared.history.borrow().writes());
         record.count("check: an item after a disaster");
@@ -163,7 +167,8 @@ impl Client {
             record.excuses(Exemption::LostWrites, is_lost);
             return;
         }
-        // A refused write lies in a log where it was sent, so it is older than what began after its refusal.
+        // Try again with the refused writes. A refused write entered the log while its request was
+        // pending, so it is older than any write that began after the refusal.
         for &(key, value, (invoked, returned)) in self.shared.refused.borrow().iter() {
             writes.entry(key).or_default().push(Write::between(value, invoked, returned));
         }
@@ -175,7 +180,8 @@ impl Client {
         }
     }
 
-    /// `STREAM-1`, unless the disaster has undone a change of the stream or has taken a whole partition.
+    /// Checks `STREAM-1`, unless the disaster has undone a change of the stream or has destroyed a
+    /// whole partition.
     async fn check_stream_remains(
         &mut self,
         (table, described): (&Rc<Table>, &Value),

@@ -1,4 +1,5 @@
-//! Changes of tables. One client makes all changes of a name, and sees each to its end before it begins the next.
+//! Creates, changes and deletes tables. One client makes all changes for a table name, and
+//! completes each change before it begins the next.
 
 use super::table::{GLOBAL_INDEX, Life, Table, stream_specification, throughput};
 use super::validity::Outcome;
@@ -32,7 +33,7 @@ fn has_stream(reply: &Reply) -> bool {
 }
 
 impl Client {
-    /// Makes up the next table of a name.
+    /// Generates the definition of the next table with a given name.
     fn new_table(&mut self, slot: usize, earlier: Option<&Table>) -> Table {
         for number in earlier.into_iter().flat_map(|it| [it.number, it.register_number]) {
             self.shared.history.borrow_mut().end(number, self.world.next_moment());
@@ -69,8 +70,8 @@ impl Client {
         self.world.record.now_ms()
     }
 
-    /// Chooses the machine for a change of a table. A router's cache learns at once of the changes that pass through
-    /// it, and of the others only later.
+    /// Chooses the machine for a change of a table. A router's cache sees a change immediately if
+    /// the change passes through that router, and otherwise only later.
     fn choose_favorite(&mut self) {
         let (setup, nodes) = (&self.world.setup, self.world.nodes());
         let bypasses = setup.cache.is_some() && self.random.below(3) > 0;
@@ -78,7 +79,8 @@ impl Client {
             if bypasses { nodes[self.random.index(nodes.len())].number } else { setup.favorite };
     }
 
-    /// Creates and deletes two tables of one name. Every machine must know each at once, and forget the first.
+    /// Creates and deletes two tables with the same name, one after the other. Every machine must
+    /// serve each new table immediately, and must stop serving the first.
     pub(super) async fn use_scratch_tables(&mut self) {
         let (name, mut earlier) = (format!("scratch{}", self.world.next_moment()), None);
         let mut left_behind = None;
@@ -203,7 +205,8 @@ impl Client {
         }
     }
 
-    /// Sends a request in several parts through every machine. Each may still have the table from before a change.
+    /// Sends a multi-part request through every machine. Each machine may still have cached the
+    /// table's definition from before a change.
     async fn use_everywhere(&mut self, table: &Rc<Table>) {
         self.only_table = Some(Rc::clone(table));
         for machine in self.world.machines().iter().filter(|it| it.is_running.get()) {
@@ -220,7 +223,8 @@ impl Client {
         (self.only_table, self.only_machine) = (None, None);
     }
 
-    /// Reads a table through every machine, so that each has a definition and a map that a change outdates.
+    /// Reads a table through every machine, so that each caches a definition and a map that the
+    /// next change makes stale.
     async fn fill_caches(&mut self, table: &Rc<Table>) {
         for machine in self.world.machines().iter().filter(|it| it.is_running.get()) {
             self.only_machine = Some(machine.number);
@@ -229,7 +233,8 @@ impl Client {
         self.only_machine = None;
     }
 
-    /// Waits until a repeated change can no longer undo the next one.
+    /// Waits until an earlier change of unknown outcome can no longer take effect and undo the next
+    /// change.
     pub(super) async fn await_pending_change(&mut self) {
         let Some(since_ms) = self.unknown_change_ms.take() else { return };
         while self.world.record.now_ms()

@@ -1,7 +1,9 @@
 //! Checks that clients are served while one machine or link is impaired, and all other faults have ended.
 //!
-//! * `SERVED-1` every item takes a write and a strong read through any sound machine, within a bound;
-//! * `HEALTH-2` a machine that calls the cluster healthy serves them sooner.
+//! * `SERVED-1` every item can be written and strongly read through any healthy machine, within a
+//!   time limit;
+//! * `HEALTH-2` a machine that reports the cluster as healthy serves those requests within a
+//!   shorter limit.
 
 use super::audit::RETRY_MS;
 use super::table::Life;
@@ -13,13 +15,14 @@ use crate::server::world::{World, sleep_ms};
 use serde_json::json;
 use std::rc::Rc;
 
-/// Enough to notice a hung disk, to elect leaders, and to finish the transactions of a machine that is away.
+/// The time limit of `SERVED-1`. It is enough to notice a hung disk, to elect leaders, and to
+/// finish the transactions of a machine that is down.
 const SERVED_MS_MAX: u64 = 20_000;
 
-/// Enough for two requests to time out.
+/// The time limit of `HEALTH-2`. It is enough for two requests to time out.
 const HEALTHY_MS_MAX: u64 = 10_000;
 
-/// A large table gets this many of its items written.
+/// The maximum number of items that are written in each table.
 const KEYS_MAX: usize = 20;
 
 impl Workload {
@@ -66,7 +69,8 @@ impl Client {
         }
     }
 
-    /// Repeats an attempt through one sound machine until it succeeds.
+    /// Repeats an attempt through one healthy machine until it succeeds, and fails the run if that
+    /// takes too long.
     pub(super) async fn expect_service(
         &mut self,
         unsound: Option<usize>,

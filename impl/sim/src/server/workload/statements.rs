@@ -10,7 +10,7 @@ use crate::server::history::{Key, Level};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// A statement that ends in a test of the item's key.
+/// Returns a statement that ends in a `WHERE` clause for the item's key, with its parameters.
 fn with_key(
     start: &str,
     mut parameters: Vec<Value>,
@@ -60,7 +60,7 @@ fn statement_of(Write { table, key, form, item, expected }: &Write) -> Value {
     json!({ "Statement": statement, "Parameters": parameters })
 }
 
-/// The answer to one statement of a batch, as if it had been sent alone.
+/// Returns the answer to one statement of a batch, as if the statement had been sent alone.
 fn part_of(reply: &Reply, at: usize) -> Reply {
     if reply.status != 200 {
         return reply.clone();
@@ -71,7 +71,7 @@ fn part_of(reply: &Reply, at: usize) -> Reply {
     };
     let status = match plain_name(&error["Code"]) {
         "InternalServer" => 500,
-        // A statement that had no effect for want of a leader has this code too.
+        // A statement that had no effect because there was no leader also gets this code.
         "Throttling" => 503,
         _ => 400,
     };
@@ -83,7 +83,8 @@ fn part_of(reply: &Reply, at: usize) -> Reply {
 }
 
 impl Client {
-    /// An insert needs an absent item, and an update one that exists.
+    /// Generates a write for a statement. It is an insert only if the item is thought to be absent,
+    /// and an update only if the item is thought to exist.
     fn new_statement(&mut self, key: (Rc<Table>, Key)) -> Write {
         let exists = self.shared.latest.borrow().get(&key.1).is_some_and(Option::is_some);
         match (self.percent(20), exists) {

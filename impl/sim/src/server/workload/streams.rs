@@ -10,20 +10,20 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// How far the time of a record may be from the truth: the clocks' tolerance, and their drift.
+/// The allowed error in a record's timestamp, which covers the skew and the drift of the clocks.
 const SKEW_SECONDS: u64 = 10;
 
-/// The values of an item, from that before its first record on.
+/// The successive values of each item, beginning with its value before its first record.
 type Changes = BTreeMap<Key, Vec<Option<u64>>>;
 
-/// A table's stream, and the moment from which it has had it.
+/// A table's stream, and the moment since which the table has had that stream.
 struct Stream {
     table: Rc<Table>,
     arn: String,
     since: u64,
-    /// The moment at which the client began to read it.
+    /// The moment at which the client began to read the stream.
     opened: u64,
-    /// Whether a disaster may have taken writes of its table.
+    /// Whether a disaster may have lost writes of the table.
     is_rewound: bool,
 }
 
@@ -56,7 +56,8 @@ impl Client {
         }
     }
 
-    /// Checks the stream of a table that no longer changes, and has these values. False if it could not be read.
+    /// Checks the stream of a table that has stopped changing, and whose items are `values`.
+    /// Returns false if the stream could not be read.
     pub(super) async fn audit_stream(
         &mut self,
         table: &Rc<Table>,
@@ -98,7 +99,8 @@ impl Client {
         true
     }
 
-    /// Reads all shards. Each record must continue from the one before it. `None` if a request has failed.
+    /// Reads all shards, and checks that each record continues from the item's previous record.
+    /// Returns `None` if a request fails.
     async fn read_changes(&mut self, stream: &Stream) -> Option<Changes> {
         let listed = self
             .ask_stream(stream, "ListStreams", json!({ "TableName": stream.table.name }))
@@ -113,7 +115,7 @@ impl Client {
         let (mut changes, mut finished) = (Changes::new(), BTreeSet::from([None]));
         let mut expired = BTreeSet::new();
         let name = |shard: &Value| shard.as_str().map(str::to_owned);
-        // A closed shard goes when its last record has expired.
+        // A closed shard is removed when its last record has expired.
         let is_listed = |id: &&Value| id.is_null() || unread.iter().any(|it| it["ShardId"] == **id);
         let has_jumped = self.world.has_jumped_since(stream.since);
         let gone = unread.iter().map(|it| &it["ParentShardId"]).filter(|it| !is_listed(it));
@@ -121,7 +123,8 @@ impl Client {
             gone.filter(|_| self.world.record.excuses(Exemption::TrimmedStream, has_jumped))
                 .map(name),
         );
-        // The latest shard whose parent is finished comes first, so that no other order helps.
+        // Among the shards whose parents are finished, read the latest first. The check then relies
+        // only on the order of parents and children.
         while let Some(at) =
             unread.iter().rposition(|it| finished.contains(&name(&it["ParentShardId"])))
         {
@@ -149,8 +152,8 @@ impl Client {
         Some(changes)
     }
 
-    /// Reads all pages of the list of shards. A split may add shards before the next page, so a list of several pages is
-    /// read until it comes twice.
+    /// Reads all pages of the list of shards. A split may add shards between pages, so a list of
+    /// several pages is reread until two consecutive results are equal.
     async fn list_shards(&mut self, stream: &Stream) -> Option<Vec<Value>> {
         let (limit, mut earlier) = (self.random.pick(&[2, 100, 100]), None);
         loop {
@@ -192,7 +195,7 @@ impl Client {
             let Some(last) = list(&page["Records"]).last().cloned() else { break };
             records.extend_from_slice(list(&page["Records"]));
             iterator = page["NextShardIterator"].take();
-            // A consumer that restarts goes on from its checkpoint.
+            // Sometimes act like a consumer that restarts, and continue from a checkpoint.
             if !iterator.is_null() && self.percent(20) {
                 let (kind, number) = ("AFTER_SEQUENCE_NUMBER", &last["dynamodb"]["SequenceNumber"]);
                 body = json!({ "StreamArn": stream.arn, "ShardId": shard, "ShardIteratorType": kind, "SequenceNumber": number });
@@ -202,8 +205,9 @@ impl Client {
         Some(records)
     }
 
-    /// Fills the gap after a record that was over a day old, because the next ones may have been trimmed since it was read.
-    /// `expired` has the keys whose last record was such a one.
+    /// Allows a gap in an item's changes after a record that was over a day old, because the
+    /// following records may have been trimmed since that record was read. `expired` contains the
+    /// keys whose last record was that old.
     fn bridge_trimmed(&self, changes: &mut Changes, expired: &mut BTreeSet<Key>, record: &Value) {
         let (key, old) = (
             key_in(&record["Keys"]).expect("every record has its key"),
@@ -248,9 +252,11 @@ impl Client {
         }
     }
 
-    /// Checks that a record has a time between its write and the present. The records from before a jump of days have
-    /// expired, except that those which an index had not got by then are kept for another minute, and all while the jump is
-    /// doubted.
+    /// Checks that a record's timestamp lies between its write and the present.
+    ///
+    /// Records from before a jump of days must have expired, with two exceptions. Records that an
+    /// index had not yet received are kept for another minute, and all records are kept during a
+    /// hold-down period.
     fn check_time(&self, stream: &Stream, record: &Value) {
         let (world, table) = (&self.world, &stream.table);
         let excuses = |exemption, applies| world.record.excuses(exemption, applies);
@@ -278,14 +284,15 @@ impl Client {
         }
     }
 
-    /// `None` if the request has failed, or the stream may have ended.
+    /// Sends a request for a stream, and returns the response body. Returns `None` if the request
+    /// fails, or if the stream may have ended.
     async fn ask_stream(&mut self, stream: &Stream, name: &str, body: Value) -> Option<Value> {
         let premises = Premises::of(&stream.table, IndexUse::None);
         let reply = self.call(name, &body).await;
         let is_same =
             |it: &Stream| it.since == stream.since && !self.world.has_jumped_since(stream.opened);
         self.stream_of(&stream.table).filter(is_same)?;
-        // An iterator ends by the cluster's time, also if that is wrong.
+        // An iterator expires according to the cluster's time, even if that time is wrong.
         let has_expired = reply.body["__type"]
             .as_str()
             .is_some_and(|it| it.ends_with("ExpiredIteratorException"));

@@ -1,4 +1,4 @@
-//! What the clients know about a table, and the JSON of its keys and items.
+//! The clients' model of a table, and the JSON of its keys and items.
 
 use crate::random::Random;
 use crate::server::history::Key;
@@ -6,14 +6,15 @@ use crate::server::plan::{Setup, Theme};
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 
-/// The sort keys of each partition key.
+/// The number of sort keys for each partition key.
 pub(super) const SORT_KEYS: u64 = 2;
 
-/// The partition keys of the global index.
+/// The number of partition keys in the global index.
 pub(super) const CATEGORIES: u64 = 6;
 
-/// Two for tables without a sort key, and two for those with one. A late write for a deleted table then has the
-/// same key in the next table, or is invalid there.
+/// The names for a partition key: two for tables without a sort key, and two for tables with one. A
+/// late write for a deleted table then either has the same key in the next table, or is invalid
+/// there.
 const PARTITION_ATTRIBUTES: [&str; 4] = ["ident", "pkey", "id", "pk"];
 
 pub(super) const GLOBAL_INDEX: &str = "by-category";
@@ -25,37 +26,41 @@ pub(super) enum Life {
     Active,
     Deleting,
     Gone,
-    /// The creation of the next table of its name has begun.
+    /// The creation of the next table with this name has begun.
     Replaced,
 }
 
-/// One table, from its creation to that of the next one of its name.
+/// One table, from its creation until the next table with the same name is created.
 pub(super) struct Table {
     pub(super) number: usize,
-    /// The number under which the history has its tag and its policy.
+    /// The table number under which the history records this table's tag and policy.
     pub(super) register_number: usize,
     pub(super) is_first_of_name: bool,
     pub(super) name: String,
-    /// Its `TableId`.
+    /// The table's `TableId`.
     pub(super) id: RefCell<Value>,
-    /// The moment at which its creation began.
+    /// The moment at which the table's creation began.
     pub(super) since: u64,
-    /// The tables of one name differ in their keys.
+    /// The name of the partition key. It may differ between successive tables with the same name.
     pub(super) partition_attribute: &'static str,
     pub(super) has_sort_key: bool,
     pub(super) has_local_index: bool,
-    /// The partition keys that the workload uses.
+    /// The number of partition keys that the workload uses.
     pub(super) partition_keys: u64,
-    /// How many global indexes it has beside [`GLOBAL_INDEX`]. They hold every item, and never change.
+    /// The number of global indexes in addition to [`GLOBAL_INDEX`]. These indexes contain every
+    /// item, and are never changed.
     pub(super) extra_indexes: usize,
     pub(super) life: Cell<Life>,
-    /// Whether it has the global index, or `None` while that changes; and how often that has changed.
+    /// Whether the table has the global index (`None` during a change), and how often that state
+    /// has changed.
     pub(super) index: Cell<(Option<bool>, u32)>,
-    /// The same for point-in-time recovery.
+    /// Whether point-in-time recovery is on (`None` during a change), and how often that state has
+    /// changed.
     pub(super) recovery: Cell<(Option<bool>, u32)>,
-    /// The name of its stream and the moment from which it has had it, unless that is changing.
+    /// The ARN of the table's stream, and the moment since which the table has had it. This is
+    /// `None` if there is no stream, or during a change.
     pub(super) stream: RefCell<Option<(String, u64)>>,
-    /// Whether a client has begun to enable its time to live.
+    /// Whether a client has begun to enable the table's time to live.
     pub(super) expires: Cell<bool>,
     pub(super) is_provisioned: Cell<bool>,
 }
@@ -72,7 +77,7 @@ pub(super) fn number_in(item: &Value, attribute: &str) -> Option<u64> {
     item[attribute]["N"].as_str()?.parse().ok()
 }
 
-/// The key of an item, whichever table it was written for.
+/// Returns the key of an item, whichever table the item was written for.
 pub(super) fn key_in(item: &Value) -> Option<Key> {
     let mut parts =
         PARTITION_ATTRIBUTES.iter().find_map(|name| item[name]["S"].as_str())?.split('-');
@@ -81,12 +86,12 @@ pub(super) fn key_in(item: &Value) -> Option<Key> {
     Some(Key { table, partition, sort })
 }
 
-/// The key of the global index. It is long, so that the index splits too.
+/// Returns a key of the global index. The key is long, so that the index splits too.
 pub(super) fn category(number: u64) -> Value {
     text(format!("{number}{}", "~".repeat(60)))
 }
 
-/// The name of one of a table's extra indexes.
+/// Returns the name of one of a table's extra indexes.
 pub(super) fn extra_index(number: usize) -> String {
     format!("extra{number}")
 }
@@ -100,7 +105,8 @@ fn key_part(name: &str, kind: &str) -> Value {
 }
 
 impl Table {
-    /// A table mostly has the keys of `earlier`, the last table of its name.
+    /// Generates a table. It usually has the same key schema as `earlier`, the previous table with
+    /// its name.
     pub(super) fn new(
         ([number, register_number], slot, since): ([usize; 2], usize, u64),
         earlier: Option<&Self>,
@@ -152,7 +158,7 @@ impl Table {
         )
     }
 
-    /// The body of `CreateTable`.
+    /// Returns the body of the `CreateTable` request.
     pub(super) fn definition(&self, has_index: bool, has_stream: bool) -> Value {
         let partition = key_part(self.partition_attribute, "HASH");
         let (mut keys, mut attributes) =
@@ -190,7 +196,7 @@ impl Table {
         body
     }
 
-    /// The body of an `UpdateTable` that creates or deletes the global index.
+    /// Returns the body of an `UpdateTable` request that creates or deletes the global index.
     pub(super) fn index_update(&self, creates: bool) -> Value {
         let mut body = json!({ "TableName": self.name });
         if creates {
@@ -213,7 +219,7 @@ impl Table {
         index
     }
 
-    /// The key attributes of an item.
+    /// Returns the key attributes of an item.
     pub(super) fn key(&self, Key { table, partition, sort }: Key) -> Map<String, Value> {
         let mut key = Map::new();
         if self.has_sort_key {
@@ -228,7 +234,7 @@ impl Table {
         key
     }
 
-    /// All keys that the workload uses.
+    /// Returns all keys that the workload uses in this table.
     pub(super) fn keys(&self) -> impl Iterator<Item = Key> + use<> {
         let table = self.number;
         (0..self.partition_keys).flat_map(move |partition| {

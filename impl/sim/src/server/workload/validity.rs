@@ -1,6 +1,8 @@
-//! Whether an answer fits its request: a valid request is never refused as invalid, and an invalid one always is.
+//! Checks that an answer fits its request. A valid request must never be refused as invalid, and an
+//! invalid request must always be refused.
 //!
-//! A request that overlaps a change of one of its tables may meet the schema from before or after it.
+//! A request that overlaps a change of one of its tables may see the schema from either before or
+//! after that change.
 
 use super::Client;
 use super::table::{Life, Table};
@@ -13,7 +15,7 @@ use std::rc::Rc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::server) enum Outcome {
     Done,
-    /// It had no effect.
+    /// The request had no effect.
     Refused,
     Unknown,
 }
@@ -23,16 +25,17 @@ pub(in crate::server) enum Outcome {
 pub(super) enum IndexUse {
     None,
     Reads,
-    /// It writes a number to the attribute that is the index's key, which is a string.
+    /// The request writes a number to the index's key attribute, whose type is string.
     Mistypes,
 }
 
-/// What was known about the tables of a request when it was sent.
+/// The known state of a request's tables at the time when the request was sent.
 #[derive(Default)]
 pub(super) struct Premises {
     tables: Vec<Premise>,
     pub(super) has_condition: bool,
-    /// A replica that lags may answer it from a table or an index that is gone.
+    /// Whether the request is an eventual read, which a lagging replica may answer from a table or
+    /// an index that has been deleted.
     pub(super) is_eventual: bool,
 }
 
@@ -44,7 +47,8 @@ struct Premise {
 }
 
 impl Premise {
-    /// `None` if either is possible.
+    /// Returns whether the request is valid for this table, or `None` if it could be either valid
+    /// or invalid.
     fn is_valid(&self) -> Option<bool> {
         match (self.life, self.table.life.get()) {
             (Life::Gone, Life::Gone) => Some(false),
@@ -70,13 +74,13 @@ impl Premises {
         self.tables.push(Premise { table: Rc::clone(table), index_use, life, index });
     }
 
-    /// Drops the tables of which an answer says nothing.
+    /// Keeps only the tables about which the answer contains information.
     pub(super) fn retain(&mut self, is_answered: impl Fn(&Table) -> bool) {
         self.tables.retain(|it| is_answered(&it.table));
     }
 }
 
-/// The name of an error, without its namespace and its suffix.
+/// Returns the name of an error, without its namespace and its suffix.
 pub(super) fn plain_name(name: &Value) -> &str {
     let name = name.as_str().unwrap_or_default().rsplit('#').next().unwrap_or_default();
     name.trim_end_matches("Exception").trim_end_matches("Error")
@@ -96,14 +100,15 @@ impl Reply {
         }
     }
 
-    /// Whether it says nothing about the request but to try again.
+    /// Returns whether the reply only tells the client to retry, which is so for a 503 or an
+    /// unknown outcome.
     pub(in crate::server) fn is_unavailable(&self) -> bool {
         self.status == 503 || self.outcome() == Outcome::Unknown
     }
 }
 
 impl Client {
-    /// Checks how a request has ended, and says how.
+    /// Checks that a reply is allowed for its request, and returns the request's outcome.
     pub(super) fn judge(&self, operation: &str, premises: &Premises, reply: &Reply) -> Outcome {
         let (record, outcome) = (&self.world.record, reply.outcome());
         let validity: Vec<_> = premises.tables.iter().map(Premise::is_valid).collect();

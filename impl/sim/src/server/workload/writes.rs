@@ -1,4 +1,4 @@
-//! Writes of items: alone, in batches and in transactions.
+//! Writes items singly, in batches and in transactions.
 
 use super::table::{CATEGORIES, Life, Table, category, key_in, number, number_in, text};
 use super::validity::{IndexUse, Outcome, Premises, plain_name};
@@ -11,11 +11,13 @@ use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// The times to live, in seconds from now. Each longer one lies just below a step of the clocks or a jump of days, and
-/// none ends during an audit.
+/// The times to live to choose from, in seconds from now. Each of the longer ones is shorter than
+/// one of the clock steps or jumps of days, so that the fault would pass it. None ends during an
+/// audit.
 const LIVES_SECONDS: [i64; 8] = [-5, 1, 2, 1_200, 1_200, 5 * 3_600, 21 * 86_400, 200 * 86_400];
 
-/// The attributes beside the key. A write sets or removes each, so its value says what the item holds.
+/// The attributes other than the key. A write sets or removes each of them, so the write's value
+/// determines the whole item.
 pub(super) const ATTRIBUTES: [&str; 4] = ["v", "g", "pad", "expires"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +33,9 @@ pub(super) struct Write {
     pub(super) table: Rc<Table>,
     pub(super) key: Key,
     pub(super) form: Form,
-    /// Null for a delete and for a check.
+    /// The item to write, or null for a delete or a condition check.
     pub(super) item: Value,
-    /// What the item must be now, if the write has a condition.
+    /// The value that the write's condition expects, if there is a condition.
     pub(super) expected: Option<Expected>,
 }
 
@@ -47,7 +49,7 @@ impl Write {
         self.expected.map(Access::Read).into_iter().chain(write).map(move |it| (key, it))
     }
 
-    /// Its body, alone or within a transaction.
+    /// Returns the write's request body, for use alone or within a transaction.
     pub(super) fn body(&self) -> Value {
         let mut body = json!({ "TableName": self.table.name });
         if self.form == Form::Put {
@@ -93,7 +95,7 @@ pub(super) fn premises_of(writes: &[Write]) -> Premises {
 }
 
 impl Workload {
-    /// Tells the history when a write's item expires.
+    /// Records in the history when a write's item expires.
     pub(super) fn note_expiry(&self, history: &mut History, key: Key, access: Access) {
         let Access::Write(Some(value)) = access else { return };
         let item = &self.items.borrow()[usize::try_from(value).expect("a value is a position")];
@@ -132,7 +134,8 @@ impl Client {
             padding_bytes = self.random.pick(&[padding_bytes, 20_000, LARGEST_PADDING_BYTES]);
         }
         (item["v"], item["pad"]) = (number(value), text("~".repeat(padding_bytes)));
-        // Whether such an item is valid depends on the index, so it shows a stale schema just after a change.
+        // An item with a number in `g` is valid only without the index, so it reveals a stale
+        // schema just after a change.
         let is_mistyped = self.only_table.is_some() && self.percent(20);
         match self.random.below(25) {
             _ if is_mistyped => item["g"] = number(value),
@@ -190,7 +193,8 @@ impl Client {
         self.doubted.borrow_mut().extend(writes.iter().map(|it| (Rc::clone(&it.table), it.key)));
     }
 
-    /// Reads some items whose writes have not succeeded, before later writes hide what those did.
+    /// Reads some items whose writes did not succeed, before later writes hide any effects that
+    /// those writes had.
     pub(super) async fn read_doubted(&mut self) {
         let mut doubted = self.doubted.take();
         if doubted.is_empty() || self.percent(25) {
@@ -335,7 +339,8 @@ impl Client {
         self.transact("TransactWriteItems", json!({ "TransactItems": parts }), &writes).await
     }
 
-    /// Sends a transaction. One with a token is sent again after an unknown outcome, and sometimes after a success.
+    /// Sends a transaction. A transaction with a token is resent after an unknown outcome, and
+    /// sometimes after a success.
     pub(super) async fn transact(
         &mut self,
         name: &'static str,
@@ -346,7 +351,8 @@ impl Client {
         let since = self.world.next_moment();
         let mut is_reused = false;
         if has_token {
-            // A token that has expired may name another transaction. No token expires by a doubted jump.
+            // Reuse an expired token for this new transaction. A jump in time does not expire
+            // tokens during its hold-down period.
             let expired = self
                 .shared
                 .token
@@ -361,7 +367,8 @@ impl Client {
         loop {
             let reply = self.call(name, &body).await;
             attempts += 1;
-            // The doubt has begun only after the token was chosen.
+            // The hold-down period began only after the token was chosen, so the token has not
+            // expired after all.
             if is_reused
                 && reply.error() == "IdempotentParameterMismatch"
                 && self.world.record.excuses(Exemption::Doubt, self.world.has_doubted())
@@ -403,7 +410,8 @@ impl Client {
                 Box::pin(self.read_doubted()).await;
             }
             sleep_ms(self.random.pick(&[0, 20, 300])).await;
-            // A repetition may take another route than the first attempt, as it does at a router that has just started.
+            // A retry may take a different route than the first attempt, as it would at a router
+            // that has just started.
             let forgets_map = is_crowded && self.percent(50);
             self.world.mishaps.forgets_map.set(forgets_map);
         }
@@ -418,7 +426,8 @@ impl Client {
                 .borrow_mut()
                 .get_or_insert((token.to_owned(), self.world.next_moment()));
         }
-        // The token is kept with the first item, and for ten minutes.
+        // A retry may have taken effect a second time, because the token is stored with the first
+        // item, and only for ten minutes.
         let (record, is_deleted) = (&self.world.record, writes[0].table.life.get() != Life::Active);
         if attempts > 1
             && (record.excuses(Exemption::TokenOfDeletedTable, is_deleted)
@@ -430,7 +439,7 @@ impl Client {
                 .borrow_mut()
                 .extend(writes.iter().filter_map(|it| number_in(&it.item, "v")));
         }
-        // Clients often read what they have just written, above all after some trouble.
+        // Clients often read what they have just written, especially after a failure.
         if outcome == Outcome::Done
             && (attempts > 1
                 || self.percent(if self.world.setup.theme == Theme::Errors { 50 } else { 10 }))

@@ -1,5 +1,6 @@
-//! The tables that restores and imports make. Each is read from before it exists, so that a half-loaded one would
-//! show. Then it is emptied, so that a late load would.
+//! Checks the tables that restores and imports create. A client starts reading each table before it
+//! exists, to detect a table that is visible while half loaded. The table is then emptied, to
+//! detect a load that arrives late.
 
 use super::Values;
 use crate::random::Random;
@@ -12,10 +13,10 @@ use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// The beginning of their names.
+/// The prefix of the names of restored and imported tables.
 pub(super) const COPY: &str = "copy";
 
-/// The number of the client that reads them early.
+/// The number of the client that starts reading such a table before it exists.
 const READER: usize = 97;
 
 impl Client {
@@ -23,7 +24,8 @@ impl Client {
         format!("{COPY}{}", self.world.next_moment())
     }
 
-    /// Returns the description and the items of the new table, unless the request is refused or cancelled.
+    /// Runs a restore, and returns the description and the items of the new table. Returns `None`
+    /// if the restore is refused or canceled.
     pub(super) async fn restore(
         &mut self,
         operation: &str,
@@ -128,7 +130,7 @@ impl Client {
         scanned.map_err(|reply| self.accepted("Scan", reply, None)).unwrap_or_default()
     }
 
-    /// The indexes are complete when the table opens.
+    /// Checks that the indexes are complete as soon as the table becomes active.
     async fn check_indexes(&mut self, table: &Value, items: &[Value]) {
         for (member, index) in
             [("GlobalSecondaryIndexes", GLOBAL_INDEX), ("LocalSecondaryIndexes", LOCAL_INDEX)]

@@ -1,8 +1,8 @@
-//! A drill of disaster recovery: `ringleader backup restore` on the archive as it was at some moment, as if the
-//! cluster had been lost then.
+//! A disaster recovery drill. It runs `ringleader backup restore` on the archive as it was at some
+//! moment, as if the cluster had been lost at that moment.
 //!
-//! The real command chooses the sources and the time. The running cluster stands for the new one, and loads the tables
-//! under other names.
+//! The real command chooses the sources and the time. The running cluster plays the role of the new
+//! cluster, and loads the tables under different names.
 
 use super::{Source, Values};
 use crate::server::bucket::ARCHIVE;
@@ -25,18 +25,18 @@ const CREATION_MS_MAX: u64 = 5_000;
 /// How long a drill waits for a small backlog to overflow.
 const GAP_WAIT: Duration = Duration::from_secs(2);
 
-/// The last rounds before a drill may have asked a replica so long ago.
+/// How long before a drill the last archive rounds may have read from a replica.
 const LAST_ROUNDS_MS: u64 = 6_000;
 
-/// What a drill has restored.
+/// The result of a drill.
 pub(super) struct Drill {
     pub(super) snapshot: Snapshot,
-    /// Whether the command has said that transactions may be split.
+    /// Whether the command warned that transactions may be split.
     pub(super) has_warned: bool,
     pub(super) had_stale_replica: bool,
 }
 
-/// Whether a fault may have kept a replica behind during the last rounds.
+/// Returns whether a fault may have kept a replica behind during the last archive rounds.
 fn had_stale_replica(world: &World) -> bool {
     let since_ms = world.record.now_ms().saturating_sub(LAST_ROUNDS_MS);
     world.lagged_until_ms.get() > since_ms
@@ -48,7 +48,7 @@ fn had_stale_replica(world: &World) -> bool {
 impl Client {
     pub(super) async fn drill(&mut self) -> Option<()> {
         let world = Rc::clone(&self.world);
-        // The tables may still be in the making.
+        // Wait for the tables, which may not have been created yet.
         let is_on = |it: &Rc<Table>| it.recovery.get().0 == Some(true);
         let deadline_ms = world.record.now_ms() + CREATION_MS_MAX;
         while self.shared.tables.borrow().values().filter(|it| is_on(it)).count() < 2 {

@@ -11,7 +11,8 @@ use flate2::read::GzDecoder;
 use serde_json::{Deserializer, Value, json};
 
 impl Client {
-    /// Exports both ends of a period. The changes in between must lead from the one to the other.
+    /// Exports the table at both ends of a period. Sometimes also checks that an incremental export
+    /// of the period transforms the first state into the second.
     pub(super) async fn export_period(
         &mut self,
         source: &Source,
@@ -64,7 +65,8 @@ impl Client {
         let importing = async |client: &mut Self| {
             let since = client.world.next_moment();
             let reply = client.insist("ImportTable", &body).await;
-            // A token lasts for eight hours. After that, a retry meets the table of the first attempt.
+            // A client token is valid for eight hours. A retry after that fails, because the first
+            // attempt has already created the table.
             if reply.error() == "ResourceInUse"
                 && client
                     .world
@@ -83,7 +85,8 @@ impl Client {
         Some(())
     }
 
-    /// Exports a time, or else the latest. Returns the description and the items.
+    /// Exports the table at `time`, or at the latest time if `time` is `None`. Returns the export's
+    /// description and the items.
     pub(super) async fn export_time(
         &mut self,
         source: &Source,
@@ -97,7 +100,7 @@ impl Client {
         Some((export, values))
     }
 
-    /// Returns the description, and the lines of all data files.
+    /// Runs an export. Returns its description, and the lines of all its data files.
     async fn export(&mut self, source: &Source, mut body: Value) -> Option<(Value, Vec<Value>)> {
         (body["TableArn"], body["S3Bucket"]) = (source.table.arn().into(), EXPORTS.into());
         body["ClientToken"] = format!("token-{}", self.world.next_moment()).into();
@@ -114,7 +117,7 @@ impl Client {
         (export["TableId"] == *source.table.id.borrow()).then_some((export, lines))
     }
 
-    /// The description of an export or an import, once it is complete.
+    /// Waits until an export or an import is complete, and returns its description.
     async fn await_job(&mut self, (kind, member): (&str, &str), begun: &Value) -> Option<Value> {
         let arn = &begun[member][format!("{kind}Arn")];
         if self.percent(30) {

@@ -1,4 +1,5 @@
-//! After the faults, every job ends, each deleted table has its system backup, and the archive catches up.
+//! The backup checks after the faults have ended. Every job must finish, each deleted table must
+//! have its system backup, and the archive must catch up.
 
 use super::copies::COPY;
 use super::{RETENTION_MS, Source};
@@ -14,11 +15,12 @@ use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-/// How many times of overtaken commits are exported from each table.
+/// The maximum number of timestamps of overtaken commits at which each table is exported.
 const OVERTAKEN_TIMES_MAX: usize = 8;
 
 impl Workload {
-    /// Leaves no job and no restored table behind, and says meanwhile what it waits for.
+    /// Runs the final backup checks, waits for all jobs, and deletes all restored tables.
+    /// Meanwhile, passes the unmet condition to `report`.
     pub(in crate::server) async fn finish_backups(
         self: &Rc<Self>,
         world: &Rc<World>,
@@ -38,7 +40,8 @@ impl Workload {
         client.await_pending_change().await;
         client.await_jobs(report).await;
         client.delete_copies().await;
-        // A series may also break off before its first window, or after its table's last description.
+        // Also check the gaps that nodes have logged. A description does not show a series that
+        // broke off before its first window, or after the table was last described.
         let (record, is_small) =
             (&world.record, world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES));
         for at_ms in record.gaps_ms.take() {
@@ -94,7 +97,8 @@ impl Client {
                 .record
                 .excuses(Exemption::HistoryExpired, skipped_ms > RETENTION_MS && since < skipped_at)
             {
-                // The deletion may have ended after the jump.
+                // The backup may have expired. It may also still exist, because the deletion may
+                // have ended after the jump.
                 continue;
             }
             let Some(backup) = listed.iter().find(is_its) else {
@@ -103,13 +107,15 @@ impl Client {
             };
             self.world.record.count("backup: system backup");
             if at == chosen {
-                // It holds every acknowledged write, also those that followed `DeleteTable`.
+                // The system backup must contain every acknowledged write, including writes that
+                // followed `DeleteTable`.
                 self.restore_backup(&table, &backup["BackupArn"], u64::MAX).await;
             }
         }
     }
 
-    /// The present becomes restorable, and the times of the faults still are.
+    /// Checks that the current time becomes restorable, and that times during the faults are still
+    /// restorable.
     async fn check_recovery(&mut self, source: &Source) {
         let now = self.world.next_moment();
         let mut windows = self.windows(source).await;
@@ -131,7 +137,8 @@ impl Client {
         }
     }
 
-    /// Proposes a table's last load again, as a deposed coordinator may. Faults seldom hold one back for long enough.
+    /// Proposes a table's last load again, as a deposed coordinator might. Faults alone seldom
+    /// delay a load for that long.
     async fn repeat_load(&self, name: &str) {
         let Some((group, load)) = self.world.raft.borrow_mut().loads.remove(name) else { return };
         let mut nodes = self.world.nodes().into_iter().filter_map(|it| it.node());

@@ -1,4 +1,5 @@
-//! Backs up a table of Dynamo mode that no other client knows, restores it, and compares the two.
+//! Backs up a Dynamo mode table that no other client uses, restores it, and compares the copy with
+//! the original.
 
 use super::{CONFLICTS, KEYS, Outcome, POLL_MS, REPLICAS, outcome_of, values_in};
 use crate::server::connection::{NO_ANSWER, Reply};
@@ -9,13 +10,14 @@ use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Each attempt of a put may leave a sibling, so there are few.
+/// The maximum number of attempts of a put. It is low, because each attempt may leave a sibling.
 const PUT_ATTEMPTS_MAX: usize = 4;
 
-/// How often the backup is restored. The writes of one restore are over too soon to meet many faults.
+/// How often the backup is restored. A single restore finishes too quickly to overlap many faults.
 const RESTORES: usize = 3;
 
-/// One request of a backup or a restore may walk the whole ring.
+/// The timeout for one request of a backup or a restore. It is long, because such a request may
+/// walk the whole ring.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
@@ -35,7 +37,7 @@ impl Client {
             }
         }
         for table in targets.into_iter().chain([source]) {
-            // A target exists only if its restore has begun.
+            // Tolerate a missing table, because a target exists only if its restore has begun.
             self.unknown_change_ms.get_or_insert(0);
             let route = ("DELETE", &*format!("/kv/{table}"));
             self.change_kv_table("request: DELETE /kv/{table}", route, "").await;
@@ -58,7 +60,8 @@ impl Client {
         written
     }
 
-    /// Returns the last answer of a backup. A cursor can be used only once, so the backup begins again after a failure.
+    /// Backs up a table, and returns the final response. A cursor can be used only once, so the
+    /// backup starts again after a failure.
     async fn back_up_kv(&mut self, table: &str) -> Option<Value> {
         let mut cursor = String::new();
         loop {
@@ -86,7 +89,8 @@ impl Client {
         }
     }
 
-    /// Sends one request of a backup or a restore to a node. `None` if it is refused for good.
+    /// Sends one request of a backup or a restore to a node. Returns `None` if the request is
+    /// refused permanently.
     async fn step(&mut self, query: &str) -> Option<Reply> {
         let (nodes, path) = (self.world.nodes(), format!("/ringleader/backups/kv/{query}"));
         self.only_machine = Some(nodes[self.random.index(nodes.len())].number);

@@ -1,4 +1,5 @@
-//! `REMAINS-2`: after a disaster, no key of Dynamo mode has less than a surviving replica had.
+//! Checks `REMAINS-2`: after a disaster, every Dynamo mode key has at least the data that a
+//! surviving replica had.
 
 use super::{ALL, KEYS, REPLICAS, SIBLINGS, STRONG, Table, outcome_of, values_in};
 use crate::server::connection::Connections;
@@ -14,11 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A node that takes longer to show its replica is passed over.
+/// How long to wait for a node to return its replica of a key. A slower node is skipped.
 const LOOK_MAX: Duration = Duration::from_millis(50);
 
 impl Workload {
-    /// The values that these machines hold of each key. With `needs_all`, only those that all its replicas have.
+    /// Returns the values that these machines hold for each key. If `needs_all` is set, returns
+    /// only the values that all replicas of the key have.
     pub(in crate::server) async fn keys_held_by(
         &self,
         world: &Rc<World>,
@@ -60,7 +62,7 @@ impl Client {
     ) {
         for table in self.shared.kv.living() {
             for (&key, values) in held.iter().filter(|it| it.0.table == table.number) {
-                // The ranges of the lost nodes may still be moving.
+                // Retry for a while, because the ranges of the lost nodes may still be moving.
                 let mut attempts = 0;
                 while let Some(fault) = self.missing_remains(&table, key, values).await {
                     attempts += 1;
@@ -75,7 +77,8 @@ impl Client {
         }
     }
 
-    /// Reads all replicas of a key, and says what they lack.
+    /// Reads all replicas of a key, and describes how they fall short of the values `held`, if they
+    /// do.
     async fn missing_remains(
         &mut self,
         table: &Table,
