@@ -18,7 +18,8 @@ struct Run {
     cells: [Option<Token>; 10],
     /// What each client has open, if anything.
     open: Vec<Option<CellAction>>,
-    /// The process that each client is now: a new one after an unknown outcome.
+    /// The current process number of each client. A client gets a new number after an unknown
+    /// outcome.
     processes: Vec<u64>,
     values: Option<u64>,
     unknown_per_thousand: u64,
@@ -26,7 +27,7 @@ struct Run {
 }
 
 impl Run {
-    /// A client goes on: its process, and what happens.
+    /// Advances a random client, and returns its process and its next event.
     fn next(&mut self) -> (u64, Event<CellAction>) {
         let client = usize::try_from(self.random.below(self.open.len() as u64)).expect("few");
         let process = self.processes[client];

@@ -1,4 +1,5 @@
-//! `simulate`: runs seeds, and draws the first one that fails.
+//! The `simulate` program. It runs a range of seeds, and draws a diagram of the first seed that
+//! fails.
 
 pub mod batch;
 mod dynamo;
@@ -16,13 +17,13 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// As expected.
+/// The exit code when all checks pass.
 pub const HOLDS: u8 = 0;
-/// A promise is broken.
+/// The exit code when a check fails.
 pub const VIOLATED: u8 = 1;
-/// Arguments that cannot be used.
+/// The exit code for invalid arguments.
 const UNUSABLE: u8 = 2;
-/// No violation, but a run was undecided or a kind of fault never occurred.
+/// The exit code when no check failed, but a run was undecided or a kind of fault never occurred.
 pub const VOID: u8 = 3;
 
 /// The default size of a run of one Raft group.
@@ -81,8 +82,8 @@ pub struct Arguments {
     /// Write the full trace of the failing seed to this file.
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
-    /// Replay the hot-partition story through five generations of admission control, and draw offered
-    /// against admitted load in this HTML file.
+    /// Run a hot-partition load under five generations of admission control, and chart the offered
+    /// and admitted load in this HTML file.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "operations", "faults", "story", "trace"])]
     hot_partition: Option<PathBuf>,
     /// Print one JSON document on standard output.
@@ -93,7 +94,7 @@ pub struct Arguments {
     completions: Option<clap_complete::Shell>,
 }
 
-/// Simulations other than that of one group.
+/// The subcommands, which are all simulations except that of a single Raft group.
 #[derive(clap::Subcommand)]
 enum Other {
     /// Simulate whole nodes and routers, through the whole API and under every fault.
@@ -107,7 +108,7 @@ enum Other {
     Dynamo(dynamo::Command),
 }
 
-/// How the user has started this program.
+/// Returns the command with which the user started this program.
 #[must_use]
 pub fn program() -> &'static str {
     // The alias exists only in a checkout, where cargo starts this program.
@@ -146,7 +147,7 @@ pub fn simulate_dynamo() -> Result<()> {
 impl Arguments {
     fn run(&self, one_group: fn(&Self) -> Result<u8>) -> Result<u8> {
         if let Some(shell) = self.completions {
-            // Through a buffer, because `generate` panics on a write error.
+            // Generate into a buffer, because `generate` panics on a write error.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Self::command(), "simulate", &mut script);
             std::io::stdout().write_all(&script)?;

@@ -13,7 +13,7 @@ use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// A batch this large must have seen every kind of fault.
+/// A batch with at least this many seeds must inject every kind of fault.
 const EVERY_FAULT_SEEDS: u64 = 500;
 
 #[cfg(feature = "server")]
