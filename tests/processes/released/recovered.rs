@@ -1,4 +1,4 @@
-//! Tests the data directories of the releases 9a444629 and 28a16aad, and of feature levels 6 and 7.
+//! Tests the data directories of the releases 9a444629 and 28a16aad, and of feature levels 6 to 8.
 //! Each fixture has two regions. One region has users and an archive, and has been recovered.
 //! `make_release_fixture.py` describes them.
 

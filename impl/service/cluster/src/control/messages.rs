@@ -77,6 +77,17 @@ pub enum Request {
     Outlook(Evidence, BTreeSet<NodeId>),
 }
 
+impl Request {
+    /// Returns whether the sender merges the response into its cache. All variants are listed, so that a new request
+    /// does not compile until this is decided.
+    pub(super) fn updates_cache(&self) -> bool {
+        match self {
+            Self::Report { .. } | Self::ReportWithRoom { .. } | Self::Refresh { .. } | Self::Put { .. } => true,
+            Self::Join(_) | Self::Drain { .. } | Self::SetMember { .. } | Self::Routes { .. } | Self::Nodes | Self::Partitions { .. } | Self::Census(_) | Self::Marked(..) | Self::Vouch(_) | Self::EndEra(_) | Self::Outlook(..) => false,
+        }
+    }
+}
+
 /// The leader's answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Response {

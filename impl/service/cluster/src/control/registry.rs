@@ -330,18 +330,11 @@ impl Registry {
     /// Encodes a request. If the response will be merged into the cache, attaches the cache's
     /// history mark, so that the leader can detect a rollback.
     fn marked(&self, request: &Request) -> Bytes {
-        let is_cached = matches!(
-            request,
-            Request::Report { .. }
-                | Request::ReportWithRoom { .. }
-                | Request::Refresh { .. }
-                | Request::Put { .. }
-        );
         let mark = self
             .recorded()
             .history
             .mark(self.revision())
-            .filter(|_| is_cached && self.has_history());
+            .filter(|_| request.updates_cache() && self.has_history());
         mark.map_or_else(
             || encode(request),
             |mark| encode(&Request::Marked(mark, Box::new(request.clone()))),

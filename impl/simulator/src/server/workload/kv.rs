@@ -359,7 +359,7 @@ impl Client {
         nodes.map(|it| (it.number, it.ended_hangs.get())).collect()
     }
 
-    /// Checks `KV-3`: a node whose disk hung throughout a write is not among the nodes that
+    /// Checks `KV-2`: a node whose disk hung throughout a write is not among the nodes that
     /// acknowledged the write.
     fn check_durable(&self, reply: &Reply, hung_before: &[(usize, u32)]) {
         let world = &self.world;
@@ -376,7 +376,7 @@ impl Client {
         let is_clones = copies == sound as u64 + 1 && world.cloned.get().is_some();
         if copies > sound as u64 && !world.record.excuses(Exemption::Clone, is_clones) {
             let detail = format!("a write has {copies} copies, and only {sound} disks have worked");
-            world.record.fail("KV-3", detail);
+            world.record.fail("KV-2", detail);
         }
     }
 
@@ -426,7 +426,7 @@ impl Client {
                 if !have_converged(&copies) || copies.first().cloned().unwrap_or_default() != values
                 {
                     self.world.record.fail(
-                        "KV-2",
+                        "KV-3",
                         format!(
                             "key {key:?} has the copies {copies:?}, and a read finds {values:?}"
                         ),
