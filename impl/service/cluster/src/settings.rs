@@ -7,6 +7,7 @@
 mod changes;
 mod encryption;
 mod master_key;
+pub mod reply;
 
 pub use changes::ChangeError;
 pub use encryption::requires_encryption;

@@ -8,7 +8,7 @@
 //! | `frontend` | Speaks HTTP and the native protocol, and dispatches each call. |
 //! | `cache` | Answers reads from the memory of a router. |
 //! | `access` | Decides whether a caller may make a request, and what is audited. |
-//! | `audit`, `policy` | Write the audit log; parse and evaluate policies. |
+//! | `audit`, `policy`, `reply` | Write the audit log; parse and evaluate policies; define the replies to operators. |
 //!
 //! This crate is a layer of the server, and has no stable interface.
 
@@ -29,3 +29,4 @@ pub mod cache;
 pub mod frontend;
 pub mod node;
 pub mod policy;
+pub mod reply;

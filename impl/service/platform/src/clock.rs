@@ -8,6 +8,7 @@
 
 mod accept;
 mod compare;
+pub mod reply;
 mod saved;
 
 pub use accept::{accept, document};

@@ -74,7 +74,8 @@ struct DiskOrder {
 }
 
 /// The part of a node's status that describes the injected faults and their effects.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct FaultReport {
     /// The version of the file that is in force.
     number: u64,

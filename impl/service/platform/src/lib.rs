@@ -8,7 +8,7 @@
 //! | `metrics` | Counts requests, and renders all metrics for Prometheus. |
 //! | `auth`, `faults`, `workers` | Verify signatures, inject faults, and bound the work on other threads. |
 //! | `system` | Reaches the operating system: clocks, randomness, sockets, files, tasks and process limits. |
-//! | `exit`, `limits`, `peer_service` | Name the exit codes, the bounds and the services between nodes. |
+//! | `exit`, `limits`, `peer_service`, `reply` | Name the exit codes, the bounds, the services between nodes, and the common parts of replies to operators. |
 //!
 //! This crate is a layer of the server, and has no stable interface.
 
@@ -31,5 +31,6 @@ pub mod faults;
 pub mod limits;
 pub mod metrics;
 pub mod peer_service;
+pub mod reply;
 pub mod system;
 pub mod workers;

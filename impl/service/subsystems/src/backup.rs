@@ -28,6 +28,7 @@
 //! | `keys` | using the archive while the nodes have different master keys |
 //! | `refusal` | why an operator's request has failed |
 //! | `report` | metrics and progress |
+//! | `reply` | the JSON that operators receive |
 
 mod api;
 mod calls;
@@ -46,6 +47,7 @@ mod misdating;
 mod records;
 mod refusal;
 mod relisting;
+pub mod reply;
 mod report;
 mod round;
 mod table;

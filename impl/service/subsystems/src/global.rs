@@ -17,7 +17,7 @@
 //! | `compare` | comparing and repairing the items of two regions |
 //! | `api` | `ReplicaUpdates`, and the checks of changes that affect all replicas |
 //! | `clients` | asking another region to authorize or execute a client's request |
-//! | `report`, `switch` | the replication lag; cutting off and evacuating a region |
+//! | `report`, `reply`, `switch` | the replication lag; its JSON for operators; cutting off and evacuating a region |
 
 mod api;
 mod clients;
@@ -29,6 +29,7 @@ mod jobs;
 mod link;
 mod messages;
 mod receiver;
+pub mod reply;
 mod report;
 mod sender;
 mod signature;

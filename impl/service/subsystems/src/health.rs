@@ -9,6 +9,7 @@
 //! | [`clocks`] | describes problems with the clocks |
 //! | [`next_start`] | tests whether a restart and new connections would work |
 //! | [`report`] | turns a survey into problems, JSON and metrics |
+//! | [`reply`] | defines the JSON of the health report |
 //! | [`remedies`] | says what to do about each problem |
 //! | [`readiness`] | decides the answer of `/readyz` |
 //! | [`warnings`] | logs the problems that persist |
@@ -19,6 +20,7 @@ mod next_start;
 mod probe;
 mod readiness;
 mod remedies;
+pub mod reply;
 mod report;
 mod ring;
 mod survey;

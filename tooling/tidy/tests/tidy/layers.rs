@@ -17,7 +17,7 @@ const PLATFORM: Layers = Layers {
         &["metrics"],
         &["auth", "faults", "workers"],
         &["system"],
-        &["exit", "limits", "peer_service"],
+        &["exit", "limits", "peer_service", "reply"],
     ],
 };
 
@@ -38,7 +38,7 @@ const SUBSYSTEMS: Layers = Layers {
 
 const FRONTEND: Layers = Layers {
     folder: "impl/service/frontend/src/",
-    rows: &[&["node"], &["frontend"], &["cache"], &["access"], &["audit", "policy"]],
+    rows: &[&["node"], &["frontend"], &["cache"], &["access"], &["audit", "policy", "reply"]],
 };
 
 const TABLE: Layers = Layers {

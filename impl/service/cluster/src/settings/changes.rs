@@ -1,5 +1,6 @@
 //! Records the cluster's settings for the first time, and applies later changes.
 
+use super::reply::{NodeSettings, SettingsReport};
 use super::{ClusterSettings, INTERVAL, KEY, PEER_TIMEOUT, Report, master_key};
 use crate::control::PutError;
 use crate::control::messages::{Request, Response};
@@ -7,7 +8,7 @@ use ringleader_core::control::{Health, NodeState};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_platform::config::Config;
 use ringleader_platform::config::agreed::{Agreed, GRACE, Values};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::time::{Instant, sleep};
@@ -200,28 +201,29 @@ impl ClusterSettings {
     }
 
     /// Returns a JSON document with the settings and with how each node differs from them.
-    pub async fn document(&self) -> Value {
+    pub async fn document(&self) -> SettingsReport {
         let (nodes, reports) = self.ask_all().await;
         let agreed = self.agreed.borrow();
         let describe = |node: &NodeId| {
             let report = reports.get(node);
-            json!({
-                "id": node.0,
-                "credentials": report.map(Report::has_credentials),
-                "encrypted": report.map(|it| !it.master_keys.is_empty()),
-                "master_keys": report.map(|it| &it.master_keys),
-                "generation": report.map(|it| it.stored_generation),
-                "needs_restart_for": report.and_then(|it| it.running.as_ref()).map(|it| agreed.needing_restart(it)),
-            })
+            NodeSettings {
+                id: node.0,
+                credentials: report.map(Report::has_credentials),
+                encrypted: report.map(|it| !it.master_keys.is_empty()),
+                master_keys: report.map(|it| it.master_keys.clone()),
+                generation: report.map(|it| it.stored_generation),
+                needs_restart_for: report
+                    .and_then(|it| it.running.as_ref())
+                    .map(|it| agreed.needing_restart(it)),
+            }
         };
-        json!({
-                   "version": 1,
-                   "generation": agreed.generation,
-                   "signatures": agreed.requires_signatures(),
-                   "encryption": agreed.requires_key(),
-        "master_key": agreed.master_key,
-                   "settings": agreed.values,
-                   "nodes": nodes.iter().map(describe).collect::<Value>(),
-               })
+        SettingsReport {
+            generation: agreed.generation,
+            signatures: agreed.requires_signatures(),
+            encryption: agreed.requires_key(),
+            master_key: agreed.master_key.clone(),
+            settings: agreed.values.iter().map(|(name, it)| (name.clone(), json!(it))).collect(),
+            nodes: nodes.iter().map(describe).collect(),
+        }
     }
 }

@@ -7,12 +7,15 @@ use super::explain::Inquiry;
 use super::invalid;
 use super::record::shortened;
 use crate::policy::Owner;
+use crate::reply::access::{
+    CreatedKey, CreatedUser, ListedUser, Listing, PolicyText, Reply, Warnings,
+};
 use ringleader_api::ApiError;
 use ringleader_item::TableName;
 use ringleader_platform::auth::issuer::{Issuer, letters};
 use ringleader_platform::system::Random;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::sync::Arc;
 
 /// This limit and the following ones are those of IAM, except that IAM allows only two keys per
@@ -106,6 +109,18 @@ fn missing(what: &str, name: &str) -> String {
 }
 
 impl Shard {
+    fn listing(&self) -> Listing {
+        let users = self.users.iter().map(|(key, user)| {
+            let User { name, id, tags, policies, keys } = User::clone(user);
+            (key.clone(), ListedUser { name, id, tags, policies, keys })
+        });
+        Listing {
+            users: users.collect(),
+            policies: self.policies.clone(),
+            audited: self.audited.clone(),
+        }
+    }
+
     fn user(&mut self, name: &str) -> Result<&mut User, String> {
         self.users.get_mut(name).map(Arc::make_mut).ok_or_else(|| missing("user", name))
     }
@@ -220,24 +235,27 @@ impl Caller {
         &self,
         command: &Command,
         issuer: Option<&Issuer>,
-    ) -> Result<Value, ApiError> {
+    ) -> Result<Reply, ApiError> {
         let directory = &self.access.directory;
         let snapshot = directory.latest().await?;
         let Snapshot { all, by_key, .. } = &*snapshot;
-        let (mut id, mut answer) = (String::new(), json!({}));
+        let (mut id, mut answer) = (String::new(), Reply::Done {});
         let name = match command {
-            Command::List => return Ok(json!(all)),
-            Command::Explain(inquiry) => return self.explain(&snapshot, inquiry).await,
+            Command::List => return Ok(Reply::Listing(all.listing())),
+            Command::Explain(inquiry) => {
+                return self.explain(&snapshot, inquiry).await.map(Reply::Explanation);
+            }
             Command::GetPolicy { policy } => {
                 return all
                     .policies
                     .get(policy)
-                    .map(|it| json!({ "document": it }))
+                    .map(|it| Reply::Policy(PolicyText { document: it.clone() }))
                     .ok_or_else(|| invalid(missing("policy", policy)));
             }
             Command::CreateUser { user } => {
                 id = "RLID".to_owned() + &letters(&Random::secret::<16>());
-                answer = json!({ "id": id, "arn": self.access.site.principal_arn(Some(user)) });
+                let arn = self.access.site.principal_arn(Some(user));
+                answer = Reply::User(CreatedUser { id: id.clone(), arn });
                 user
             }
             Command::CreateKey { user } => {
@@ -245,7 +263,8 @@ impl Caller {
                 let secret;
                 (id, secret) = issuer.and_then(Issuer::issue).ok_or_else(|| invalid(lacking))?;
                 self.note_parameter("accessKeyId", &*id);
-                answer = json!({ "access_key_id": id, "secret_access_key": secret });
+                answer =
+                    Reply::Key(CreatedKey { access_key_id: id.clone(), secret_access_key: secret });
                 user
             }
             Command::DeleteKey { key } => {
@@ -262,7 +281,7 @@ impl Caller {
                     .access
                     .check_policy(document, Owner::User)
                     .map_err(|it| invalid(format!("invalid policy: {it}")))?;
-                answer = json!({ "warnings": warnings });
+                answer = Reply::Warnings(Warnings { warnings });
                 policy
             }
             Command::DeletePolicy { policy } => policy,

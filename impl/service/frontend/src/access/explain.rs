@@ -7,9 +7,9 @@ use super::directory::Snapshot;
 use super::invalid;
 use super::need::{Need, Resource, listed};
 use crate::policy::{Action, Context, Effect, Key, Values};
+use crate::reply::access::{ExplainedStatement, Explanation};
 use ringleader_api::ApiError;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 #[derive(Debug, Serialize, Deserialize, clap::Args)]
@@ -78,7 +78,7 @@ impl Caller {
         &self,
         snapshot: &Snapshot,
         inquiry: &Inquiry,
-    ) -> Result<Value, ApiError> {
+    ) -> Result<Explanation, ApiError> {
         let unknown = |what: &str, name: &str| invalid(format!("there is no {what} {name:?}"));
         let find = |name: &String| {
             snapshot
@@ -133,13 +133,15 @@ impl Caller {
                 .filter(|it| source != Source::Parent || it.effect == Effect::Deny)
             {
                 let mismatch = statement.applies(&case.question(&arn, &context)).err();
-                statements.push(json!({
-                    "policy": if let Source::User(name) = source { name } else { "(resource policy)" },
-                    "statement": statement.name,
-                    "effect": format!("{:?}", statement.effect),
-                    "applies": mismatch.is_none(),
-                    "reason": mismatch.map_or("it applies".to_owned(), |it| it.to_string()),
-                }));
+                let policy =
+                    if let Source::User(name) = source { name } else { "(resource policy)" };
+                statements.push(ExplainedStatement {
+                    policy: policy.to_owned(),
+                    statement: statement.name.clone(),
+                    effect: format!("{:?}", statement.effect),
+                    applies: mismatch.is_none(),
+                    reason: mismatch.map_or("it applies".to_owned(), |it| it.to_string()),
+                });
             }
         }
         let reason = match &decision {
@@ -147,8 +149,12 @@ impl Caller {
             Ok(()) => "an Allow applies, and no Deny",
             Err(error) => error.message(),
         };
-        Ok(
-            json!({ "allowed": decision.is_ok(), "reason": reason, "action": action.to_string(), "resource": arn, "statements": statements }),
-        )
+        Ok(Explanation {
+            allowed: decision.is_ok(),
+            reason: reason.to_owned(),
+            action: action.to_string(),
+            resource: arn.to_string(),
+            statements,
+        })
     }
 }

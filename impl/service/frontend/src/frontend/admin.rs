@@ -33,6 +33,7 @@ use hyper::{Method, StatusCode};
 use query::Query;
 use ringleader_cluster::service::Service;
 use ringleader_core::host::GroupId;
+use ringleader_platform::reply;
 
 /// The route of `ringleader access`, the only one with a body.
 pub(super) const ACCESS: &str = "/ringleader/access";
@@ -68,14 +69,14 @@ impl Server {
             (&Method::GET, "/ringleader/settings") => plain(
                 StatusCode::OK,
                 "application/json",
-                self.settings.document().await.to_string(),
+                reply::body(&self.settings.document().await),
             ),
             (&Method::POST, "/ringleader/settings") => {
                 let (status, text) = settings::answer(&self.settings, query, authorized).await;
                 plain(status, "application/json", text)
             }
             (&Method::GET, "/ringleader/kv") => {
-                plain(StatusCode::OK, "application/json", self.kv.status()?.to_string())
+                plain(StatusCode::OK, "application/json", reply::body(&self.kv.status()?))
             }
             (&Method::GET, "/metrics") => {
                 plain(StatusCode::OK, "text/plain; version=0.0.4", self.metrics_text())
@@ -98,7 +99,7 @@ impl Server {
             (&Method::GET, "/readyz") => health::of_readiness(&self.health).await,
             (&Method::GET, "/ringleader/health") => {
                 let document = self.health.survey().await.document();
-                plain(StatusCode::OK, "application/json", document.to_string())
+                plain(StatusCode::OK, "application/json", reply::body(&document))
             }
             (&Method::GET, "/ringleader/safe-to-stop") => {
                 health::safe_to_stop(service, &self.health, request.uri.query()).await

@@ -2,6 +2,7 @@
 //! knows to be right.
 
 use super::compare::{Answer, ask, describe};
+use super::reply::{ClockReport, NodeClock};
 use super::{dispute, doubted_gap, keeper, moment, pending_step, unix_ms, update};
 use crate::peer_service::PeerService;
 use crate::system::task::concurrently;
@@ -10,7 +11,6 @@ use bytes::Bytes;
 use ringleader_core::clock::votes::{Role, Vote, may_accept};
 use ringleader_core::host::NodeId;
 use ringleader_state::NodeState;
-use serde_json::{Value, json};
 use std::time::Duration;
 
 type Node = ringleader_node::Node<NodeState>;
@@ -60,17 +60,17 @@ async fn votes(node: &Node) -> Vec<(NodeId, Vote)> {
 
 /// Returns the document for `/ringleader/clock`: the cluster's time, and how far each machine's
 /// clock is ahead of it.
-pub async fn document(node: &Node) -> Value {
+pub async fn document(node: &Node) -> ClockReport {
     let (votes, time_ms) = (votes(node).await, unix_ms());
     let used = time_ms.cast_signed().saturating_sub(since_boot_ms());
     let row = |id: NodeId| {
         let vote = votes.iter().find(|it| it.0 == id);
-        json!({ "id": id.0, "ahead_ms": vote.map(|it| it.1.own.saturating_sub(used)) })
+        NodeClock { id: id.0, ahead_ms: vote.map(|it| it.1.own.saturating_sub(used)) }
     };
     let problems: Vec<_> =
         [dispute(), pending_step(), doubted_gap()].into_iter().flatten().collect();
-    let nodes: Value = nodes(node).into_iter().map(row).collect();
-    json!({ "version": 1, "time_ms": time_ms, "problems": problems, "nodes": nodes })
+    let nodes = nodes(node).into_iter().map(row).collect();
+    ClockReport { time_ms, problems, nodes, not_accepted_by: None }
 }
 
 /// Makes all nodes accept this machine's time, and returns the nodes that have not confirmed. Fails

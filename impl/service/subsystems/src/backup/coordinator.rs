@@ -13,6 +13,7 @@ use ringleader_core::history::Era;
 use ringleader_item::TableId;
 use ringleader_node::LocalBoxFuture;
 use ringleader_platform::clock::unix_ms;
+use ringleader_platform::reply;
 use ringleader_table::partition::Schema;
 use serde_json::Value;
 use std::cell::RefCell;
@@ -152,8 +153,8 @@ impl Coordinator {
                 Ok(None) => Ok(String::new()),
                 Ok(Some(failure)) | Err(failure) => Err(super::unavailable(failure)),
             },
-            Request::Report => Ok(self.report().to_string()),
-            Request::Revive(request) => self.revive(&request).await.map(|it| it.to_string()),
+            Request::Report => Ok(reply::body(&self.report())),
+            Request::Revive(request) => self.revive(&request).await.map(|it| reply::body(&it)),
             Request::Upload(_) => Err(ringleader_cluster::router::encoding::not_understood()),
         }
     }

@@ -1,6 +1,7 @@
 //! Backups and restores of `/kv` tables. The client drives both, and each of its requests moves one data file.
 
 use super::coordinator::RETRY_DELAY;
+use super::reply::{JobState, KvBackupStep, KvRestoreStep, RestoreSource};
 use super::{Backups, Refusal};
 use crate::kv::Kv;
 use base64::Engine;
@@ -13,7 +14,6 @@ use ringleader_core::dynamo::{Key, SLOTS};
 use ringleader_dynamo::codec;
 use ringleader_platform::clock::unix_ms;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use tokio::time::sleep;
 
 const WRITE_ATTEMPTS: usize = 3;
@@ -52,7 +52,7 @@ impl Backups {
         kv: &Kv,
         (table, name): (&str, &str),
         cursor: Option<&str>,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<KvBackupStep, Refusal> {
         let table = kv.definition(table).await?;
         let archive = self.archive().map_err(Refusal::invalid)?;
         let Cursor { id, mut backup, next } = if let Some(text) = cursor {
@@ -86,19 +86,24 @@ impl Backups {
             persist(async || archive.write_json(&manifest(&id), &attributed).await).await?;
         }
         let cursor = Cursor { id, backup, next: page.next };
-        Ok(json!({
-            "id": cursor.id,
-            "state": if cursor.next.is_some() { "running" } else { "done" },
-            "percent": cursor.next.as_ref().map_or(100, |it| u32::from(it.slot) * 100 / SLOTS),
-            "items": cursor.backup.items,
-            "bytes": cursor.backup.bytes,
-            "degraded": cursor.backup.is_degraded,
-            "cursor": cursor.next.is_some().then(|| URL_SAFE_NO_PAD.encode(codec::encode(&cursor))),
-        }))
+        Ok(KvBackupStep {
+            state: if cursor.next.is_some() { JobState::Running } else { JobState::Done },
+            percent: cursor.next.as_ref().map_or(100, |it| u32::from(it.slot) * 100 / SLOTS).into(),
+            items: cursor.backup.items,
+            bytes: cursor.backup.bytes,
+            degraded: cursor.backup.is_degraded,
+            cursor: cursor.next.is_some().then(|| URL_SAFE_NO_PAD.encode(codec::encode(&cursor))),
+            id: cursor.id,
+        })
     }
 
     /// Creates the table if need be, and loads the next file. A restore from another backup is only described.
-    pub async fn restore_kv(&self, kv: &Kv, id: &str, target: &str) -> Result<Value, Refusal> {
+    pub async fn restore_kv(
+        &self,
+        kv: &Kv,
+        id: &str,
+        target: &str,
+    ) -> Result<KvRestoreStep, Refusal> {
         if !is_id(id) {
             return Err(Refusal::invalid(format!("{id:?} is not the id of a backup")));
         }
@@ -115,10 +120,10 @@ impl Backups {
             kv.restore_file(&table, &mut progress, &rows).await?;
         }
         let (state, error) = match progress.overfull {
-            _ if progress.files < backup.files => ("running", None),
-            0 => ("done", None),
+            _ if progress.files < backup.files => (JobState::Running, None),
+            0 => (JobState::Done, None),
             keys => (
-                "failed",
+                JobState::Failed,
                 Some(format!(
                     "{keys} keys exceed the limits of a key and lack values, among them {}",
                     progress.named_keys.join(", ")
@@ -127,14 +132,18 @@ impl Backups {
         };
         let [was, is] =
             [&backup.table, &table].map(|it| format!("n={}, r={}, w={}", it.n, it.r, it.w));
-        Ok(json!({
-            "state": state,
-            "error": error,
-            "percent": progress.files * 100 / backup.files.max(1),
-            "items": progress.items,
-            "earlier": is_earlier,
-            "source": { "id": progress.backup, "table": backup.table.name, "time": time_text(backup.unix_ms) },
-            "note": (was != is).then(|| format!("it has {is} in place of {was}")),
-        }))
+        Ok(KvRestoreStep {
+            state,
+            error,
+            percent: progress.files * 100 / backup.files.max(1),
+            items: progress.items,
+            earlier: is_earlier,
+            source: Some(RestoreSource::new(
+                progress.backup,
+                backup.table.name,
+                time_text(backup.unix_ms),
+            )),
+            note: (was != is).then(|| format!("it has {is} in place of {was}")),
+        })
     }
 }

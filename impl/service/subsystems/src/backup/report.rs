@@ -4,23 +4,23 @@ use super::Backups;
 use super::coordinator::Coordinator;
 use super::expiry::UNDELETED;
 use super::records::{Archived, Job, Stage};
+use super::reply::{BackupReport, JobProgress, JobReport, JobState, TableReport, WindowReport};
 use ringleader_archive::time_text;
 use ringleader_platform::clock::{expiry_ms, unix_ms};
 use ringleader_platform::metrics::Page;
-use serde_json::{Value, json};
 
 /// The maximum number of ended jobs in the report. It lists the latest of those, and every
 /// unfinished job.
 const ENDED_JOBS_MAX: usize = 200;
 
 impl Job {
-    fn state(&self) -> &'static str {
+    fn state(&self) -> JobState {
         match (self.stage, &self.failure) {
-            (_, Some(_)) => "failed",
-            (Stage::Ended, _) if self.loss.is_some() => "failed",
-            (Stage::Ended, _) if !self.owes_settings() => "done",
-            (Stage::Cleaning, _) => "deleting",
-            _ => "running",
+            (_, Some(_)) => JobState::Failed,
+            (Stage::Ended, _) if self.loss.is_some() => JobState::Failed,
+            (Stage::Ended, _) if !self.owes_settings() => JobState::Done,
+            (Stage::Cleaning, _) => JobState::Deleting,
+            _ => JobState::Running,
         }
     }
 }
@@ -34,42 +34,44 @@ impl Archived {
 }
 
 impl Coordinator {
-    pub(super) fn report(&self) -> Value {
+    pub(super) fn report(&self) -> BackupReport {
         let (documents, now_ms) = (self.ledger.documents(), expiry_ms());
         let tables = documents.tables.values().map(|table| {
             let task = self.task(table.id).unwrap_or_default();
             let windows = table
                 .windows(now_ms)
                 .into_iter()
-                .map(|it| json!({ "from": time_text(it.from_ms), "to": time_text(it.to_ms) }));
-            json!({
-                "table": table.name,
-                "recovery_days": table.recovery_days,
-                "windows": windows.collect::<Value>(),
-                "gap": table.cause_of_gap(now_ms),
-                "backlog_bytes": task.backlog_bytes.get(),
-                "error": *task.error.borrow(),
-            })
+                .map(|it| WindowReport { from: time_text(it.from_ms), to: time_text(it.to_ms) });
+            TableReport {
+                table: table.name.to_string(),
+                recovery_days: table.recovery_days,
+                windows: windows.collect(),
+                gap: table.cause_of_gap(now_ms).map(str::to_owned),
+                backlog_bytes: task.backlog_bytes.get(),
+                error: task.error.borrow().clone(),
+            }
         });
         let mut jobs: Vec<_> = documents.jobs.values().collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.ended_ms.unwrap_or(u64::MAX)));
         jobs.truncate(jobs.partition_point(|job| job.ended_ms.is_none()) + ENDED_JOBS_MAX);
         let jobs = jobs.into_iter().map(|job| self.report_job(job));
-        json!({ "version": 1, "tables": tables.collect::<Value>(), "jobs": jobs.collect::<Value>() })
+        BackupReport { tables: tables.collect(), jobs: jobs.collect() }
     }
 
-    pub(super) fn report_job(&self, job: &Job) -> Value {
-        json!({
-            "id": job.id,
-            "kind": job.kind.name(),
-            "table": job.table_name(),
-            "state": job.state(),
-            "started": time_text(job.started_ms),
-            "percent": job.progress.percent,
-            "items": job.progress.items,
-            "bytes": job.progress.bytes,
-            "error": self.error_of(job),
-        })
+    pub(super) fn report_job(&self, job: &Job) -> JobReport {
+        JobReport {
+            id: job.id.clone(),
+            kind: job.kind.name().to_owned(),
+            table: job.table_name().to_string(),
+            started: time_text(job.started_ms),
+            progress: JobProgress {
+                state: job.state(),
+                percent: job.progress.percent,
+                items: job.progress.items,
+                bytes: job.progress.bytes,
+                error: self.error_of(job),
+            },
+        }
     }
 
     /// Returns the reason why a job has failed or has to wait, if any.
@@ -151,11 +153,13 @@ impl Backups {
             .gauge("ringleader_backup_jobs", "Jobs that run, wait after an error, or have failed.");
         for kind in ["backup", "restore", "export", "import"] {
             let mut counts = [0; 3];
-            for job in
-                documents.jobs.values().filter(|it| it.kind.name() == kind && it.state() != "done")
+            for job in documents
+                .jobs
+                .values()
+                .filter(|it| it.kind.name() == kind && it.state() != JobState::Done)
             {
                 counts[usize::from(coordinator.error_of(job).is_some())
-                    + usize::from(job.state() == "failed")] += 1;
+                    + usize::from(job.state() == JobState::Failed)] += 1;
             }
             for (state, count) in ["running", "waiting", "failed"].iter().zip(counts) {
                 jobs.sample(&[("kind", kind), ("state", state)], count);

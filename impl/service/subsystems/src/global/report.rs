@@ -3,6 +3,7 @@
 
 use super::Global;
 use super::jobs::Job;
+use super::reply::{RegionLag, RegionReport};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ringleader_cluster::service::notices::Condition;
@@ -13,7 +14,7 @@ use ringleader_platform::metrics::Page;
 use ringleader_platform::peer_service::PeerService;
 use ringleader_platform::system::paced_timeout;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -38,6 +39,19 @@ pub(super) struct Lag {
     /// The number of groups that are copying or resending items.
     seeding: u64,
     error: Option<String>,
+}
+
+impl From<Lag> for RegionLag {
+    fn from(Lag { endpoints, tables, age_ms, backlog_bytes, seeding, error }: Lag) -> Self {
+        Self {
+            endpoints: endpoints.into_iter().collect(),
+            tables,
+            lag_ms: Some(age_ms),
+            backlog_bytes: Some(backlog_bytes),
+            seeding: Some(seeding),
+            error,
+        }
+    }
 }
 
 /// The replication lag of each other region, by name.
@@ -138,7 +152,7 @@ impl Global {
     }
 
     /// Returns the replication report, with the lags combined over all nodes.
-    pub async fn report(&self) -> Value {
+    pub async fn report(&self) -> RegionReport {
         let (answers, mut sums) = (self.ask_nodes(false).await, Lags::new());
         let silent_nodes = answers.iter().filter(|it| it.is_none()).count();
         for (region, lag) in answers.into_iter().flatten().flatten() {
@@ -149,9 +163,13 @@ impl Global {
             sum.backlog_bytes += lag.backlog_bytes;
             sum.seeding += lag.seeding;
         }
-        let (region, cut, evacuated) =
-            (&self.service.place.region, self.is_cut(), self.is_evacuated());
-        json!({ "version": 1, "region": region, "cut": cut, "evacuated": evacuated, "silent_nodes": silent_nodes, "regions": sums })
+        RegionReport {
+            region: self.service.place.region.clone(),
+            cut: self.is_cut(),
+            evacuated: self.is_evacuated(),
+            silent_nodes,
+            regions: sums.into_iter().map(|(name, sum)| (name, sum.into())).collect(),
+        }
     }
 
     /// This node's share, in Prometheus's text format.

@@ -1,6 +1,6 @@
 //! Combines all causes of clock trouble into a single reported problem.
 
-use super::report::Severity;
+use super::reply::Severity;
 use super::survey::Survey;
 use ringleader_cluster::service::notices::Condition;
 

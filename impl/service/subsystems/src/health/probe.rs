@@ -60,7 +60,8 @@ pub(super) struct Probe {
     pub(super) notices: Vec<(Condition, String)>,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Disk {
     size_bytes: u64,
     pub(super) free_bytes: u64,

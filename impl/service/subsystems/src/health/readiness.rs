@@ -4,7 +4,8 @@
 //! ready as long as it can serve requests, so that the failure of one node does not take the others
 //! out of a load balancer.
 
-use super::survey::{ControlPlane, is_quorum};
+use super::reply::ControlPlane;
+use super::survey::is_quorum;
 use super::{Monitor, probe};
 use ringleader_cluster::control::census::Groups;
 use ringleader_core::host::{GroupId, NodeId};

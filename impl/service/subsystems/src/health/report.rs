@@ -3,36 +3,18 @@
 use super::Monitor;
 use super::probe::{Disk, Probe};
 use super::remedies;
+use super::reply::{
+    ControlPlane, Drain, GroupCounts, HealthReport, Liveness, NodeHealth, Problem, RingSummary,
+    Severity, Status,
+};
 use super::ring::named;
-use super::survey::{ControlPlane, Survey};
+use super::survey::Survey;
 use ringleader_cluster::control::history::Compared;
 use ringleader_cluster::service::notices::Condition;
 use ringleader_core::control::NodeState;
 use ringleader_core::host::NodeId;
 use ringleader_platform::metrics::Page;
-use serde::Serialize;
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Severity {
-    /// Some requests fail.
-    Unavailable,
-    /// The cluster tolerates fewer failures than it should.
-    Degraded,
-    /// The problem is worth knowing about, but the cluster is still healthy.
-    Notice,
-}
-
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct Problem {
-    pub(super) area: &'static str,
-    pub(super) kind: &'static str,
-    pub(super) severity: Severity,
-    pub(super) message: String,
-    pub(super) remedy: &'static str,
-}
 
 const LINKS_NAMED_MAX: usize = 20;
 
@@ -48,7 +30,7 @@ fn about(beginning: &str, nodes: &[NodeId]) -> Option<String> {
 impl Survey {
     /// Returns the health of each node that is still relevant. A node that holds no data is left
     /// out once it is dead or removed.
-    fn nodes(&self) -> BTreeMap<NodeId, &'static str> {
+    fn nodes(&self) -> BTreeMap<NodeId, Liveness> {
         let ids = self.probes.keys().chain(self.census.nodes.keys()).chain(&self.ring.nodes);
         let health = |id: NodeId| {
             let counted = self.census.nodes.get(&id);
@@ -59,19 +41,19 @@ impl Survey {
             if !holds && self.records.get(&id).is_some_and(|it| it.state == NodeState::Removed) {
                 None
             } else if self.probes.contains_key(&id) {
-                Some("live")
+                Some(Liveness::Live)
             } else if counted.is_some_and(|it| it.is_dead) {
-                holds.then_some("dead")
+                holds.then_some(Liveness::Dead)
             } else {
-                (holds || was_live).then_some("silent")
+                (holds || was_live).then_some(Liveness::Silent)
             }
         };
         let ids: BTreeSet<NodeId> = ids.copied().collect();
         ids.into_iter().filter_map(|id| Some((id, health(id)?))).collect()
     }
 
-    fn nodes_that_are(&self, health: &str) -> Vec<NodeId> {
-        self.nodes().into_iter().filter(|it| it.1 == health).map(|it| it.0).collect()
+    fn nodes_that_are(&self, health: &Liveness) -> Vec<NodeId> {
+        self.nodes().into_iter().filter(|it| it.1 == *health).map(|it| it.0).collect()
     }
 
     fn nodes_with(&self, test: &dyn Fn(&Probe) -> bool) -> Vec<NodeId> {
@@ -180,7 +162,8 @@ impl Survey {
         let quorum = ring.table_without_quorum(None);
         let quorum = quorum.map(|it| format!("keys of /kv/{} have no quorum", it.name));
         let low = self.nodes_with(&|it| it.disk.is_some_and(|it| it.is_low() && !it.full));
-        let (dead, silent) = (self.nodes_that_are("dead"), self.nodes_that_are("silent"));
+        let (dead, silent) =
+            (self.nodes_that_are(&Liveness::Dead), self.nodes_that_are(&Liveness::Silent));
         let ring_short = about("the ring of Dynamo mode is missing", &ring.down()).or_else(|| {
             ring.is_short().then(|| "keys of Dynamo mode have fewer copies than n".to_owned())
         });
@@ -238,59 +221,64 @@ impl Survey {
             ("nodes_not_ready", Notice, about("/readyz fails on", &unready)),
             ("draining", Notice, drains.reduce(|all, it| format!("{all}; {it}"))),
         ];
-        let problem = |(kind, severity, message): (_, _, Option<_>)| {
+        let problem = |(kind, severity, message): (&str, _, Option<_>)| {
             // Look up the remedy even if the problem is absent, so that a kind without a remedy
             // panics in every test.
             let (area, remedy) = remedies::of(kind);
-            Some(Problem { area, kind, severity, message: message?, remedy })
+            Some(Problem {
+                message: message?,
+                area: area.to_owned(),
+                kind: kind.to_owned(),
+                severity,
+                remedy: remedy.to_owned(),
+            })
         };
         found.into_iter().filter_map(problem).collect()
     }
 
-    pub fn document(&self) -> Value {
+    pub fn document(&self) -> HealthReport {
         let Self { census, ring, .. } = self;
         let problems = self.problems();
-        let status = match problems.first().map(|it| it.severity) {
-            Some(Severity::Unavailable) => "unavailable",
-            Some(Severity::Degraded) => "degraded",
-            Some(Severity::Notice) | None => "healthy",
+        let status = match problems.first().map(|it| &it.severity) {
+            Some(Severity::Unavailable) => Status::Unavailable,
+            Some(Severity::Degraded | Severity::Other(_)) => Status::Degraded,
+            Some(Severity::Notice) | None => Status::Healthy,
         };
         let nodes = self.nodes().into_iter().map(|(id, health)| {
             let probe = self.probes.get(&id);
-            json!({
-                "id": id.0,
-                "health": health,
-                "ready": probe.is_some_and(|it| it.not_ready.is_none()),
-                "not_ready": probe.and_then(|it| it.not_ready.as_ref()),
-                "replicas": census.nodes.get(&id).map_or(0, |it| it.replicas),
-                "hint_bytes": probe.map(|it| it.hint_bytes),
-                "disk": probe.and_then(|it| it.disk),
-            })
+            NodeHealth {
+                id: id.0,
+                health,
+                ready: probe.is_some_and(|it| it.not_ready.is_none()),
+                not_ready: probe.and_then(|it| it.not_ready.clone()),
+                replicas: census.nodes.get(&id).map_or(0, |it| it.replicas),
+                hint_bytes: probe.map(|it| it.hint_bytes),
+                disk: probe.and_then(|it| it.disk),
+            }
         });
         let draining = self.records.values().filter(|it| it.state == NodeState::Draining);
         let drains =
-            draining.map(|it| json!({ "node": it.id.0, "reasons": self.drain_obstacles(it.id) }));
-        json!({
-            "version": 1,
-            "status": status,
-            "survives": self.survives(),
-            "problems": problems,
-            "control_plane": self.control_plane,
-            "nodes": nodes.collect::<Value>(),
-            "drains": drains.collect::<Value>(),
-            "groups": {
-                "total": census.groups,
-                "without_leader": census.without_leader.count,
-                "short_of_copies": census.short.count,
+            draining.map(|it| Drain { node: it.id.0, reasons: self.drain_obstacles(it.id) });
+        HealthReport {
+            status,
+            survives: self.survives(),
+            problems,
+            control_plane: self.control_plane.clone(),
+            nodes: nodes.collect(),
+            drains: drains.collect(),
+            groups: GroupCounts {
+                total: census.groups,
+                without_leader: Some(census.without_leader.count),
+                short_of_copies: census.short.count,
             },
-            "ring": {
-                "tables": ring.tables(),
-                "nodes": ring.nodes.len(),
-                "nodes_down": ring.down().len(),
-                "transferring": ring.is_transferring(),
-                "hint_bytes": self.hint_bytes(),
+            ring: RingSummary {
+                tables: ring.tables(),
+                nodes: ring.nodes.len(),
+                nodes_down: ring.down().len(),
+                transferring: ring.is_transferring(),
+                hint_bytes: self.hint_bytes(),
             },
-        })
+        }
     }
 }
 
@@ -357,8 +345,8 @@ impl Monitor {
             "ringleader_cluster_nodes",
             "Nodes, without the empty ones that are dead or removed.",
         );
-        for health in ["live", "silent", "dead"] {
-            nodes.sample(&[("health", health)], survey.nodes_that_are(health).len());
+        for health in [Liveness::Live, Liveness::Silent, Liveness::Dead] {
+            nodes.sample(&[("health", &health.to_string())], survey.nodes_that_are(&health).len());
         }
     }
 }

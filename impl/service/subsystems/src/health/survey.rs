@@ -2,6 +2,7 @@
 //! groups, and the state of the ring.
 
 use super::probe::{self, Probe};
+use super::reply::ControlPlane;
 use super::ring::RingHealth;
 use super::{Monitor, fallback};
 use ringleader_cluster::control::census::{Census, Evidence, Obstacle};
@@ -23,15 +24,6 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The shorter wait that is used if most of the control group's known members are silent.
 const UNLIKELY_CONTROL_TIMEOUT: Duration = Duration::from_millis(300);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum ControlPlane {
-    Up,
-    Down,
-    /// The cluster is below feature level 3, so it has only home groups.
-    Absent,
-}
 
 pub struct Survey {
     pub(super) began: Instant,

@@ -1,6 +1,6 @@
 //! Logs the problems that persist, and logs when they end.
 
-use super::report::{Problem, Severity};
+use super::reply::{Problem, Severity};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,18 +14,18 @@ const REPEAT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// For each kind of current problem: when to log it next, and whether it has been logged yet.
 #[derive(Default)]
-pub(super) struct Warnings(BTreeMap<&'static str, (Instant, bool)>);
+pub(super) struct Warnings(BTreeMap<String, (Instant, bool)>);
 
 impl Warnings {
     pub(super) fn log(&mut self, problems: Vec<Problem>) {
         let (now, mut earlier) = (Instant::now(), std::mem::take(&mut self.0));
         for Problem { area, kind, severity, message, remedy } in problems {
-            let mut state = earlier.remove(kind).unwrap_or((now + DELAY, false));
+            let mut state = earlier.remove(&kind).unwrap_or((now + DELAY, false));
             if now >= state.0 {
                 state = (now + REPEAT_INTERVAL, true);
                 if severity != Severity::Notice
                     || area == "clock"
-                    || matches!(kind, "disk_low" | "hints" | "certificate_expiring")
+                    || matches!(kind.as_str(), "disk_low" | "hints" | "certificate_expiring")
                 {
                     tracing::warn!(kind, detail = message, remedy, "health problem");
                 } else {

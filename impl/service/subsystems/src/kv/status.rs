@@ -3,11 +3,46 @@
 
 use super::Kv;
 use super::membership::waits_for;
-use serde_json::{Value, json};
+use serde::Serialize;
+
+/// The reply of `/ringleader/kv`.
+#[derive(Serialize)]
+struct KvStatus {
+    /// The node that answers.
+    node: u64,
+    epoch: u64,
+    transferring: bool,
+    nodes: Vec<RingNode>,
+    /// The leaving nodes that are down and no longer in the ring. They are not in `nodes`.
+    absent: Vec<u64>,
+    /// The nodes that are down, and that a change of the ring waits for.
+    waits_for: Vec<u64>,
+    tables: Vec<TableRoot>,
+    hint_bytes: u64,
+    hints_received: u64,
+    repair_bytes: u64,
+    repaired_keys: u64,
+    open_requests: usize,
+    dropped_messages: u64,
+}
+
+#[derive(Serialize)]
+struct RingNode {
+    id: u64,
+    state: &'static str,
+    share: f64,
+    suspected: bool,
+}
+
+#[derive(Serialize)]
+struct TableRoot {
+    id: u64,
+    merkle_root: String,
+}
 
 impl Kv {
-    /// Returns the status as JSON, or `None` on a router.
-    pub fn status(&self) -> Option<Value> {
+    /// Returns the status, or `None` on a router.
+    pub fn status(&self) -> Option<impl Serialize + use<>> {
         let driver = self.local.as_ref()?.driver.borrow();
         let (peer, stats) = (driver.peer(), driver.stats());
         let layout = peer.layout();
@@ -25,26 +60,26 @@ impl Kv {
                     _ => "leaving",
                 };
             let share = shares.get(&node).copied().unwrap_or_default();
-            json!({"id": node.0, "state": role, "share": share, "suspected": peer.suspects(node)})
+            RingNode { id: node.0, state: role, share, suspected: peer.suspects(node) }
         });
-        let roots = layout.tables.iter().map(
-            |table| json!({"id": table.id, "merkle_root": format!("{:016x}", peer.root(table.id))}),
-        );
-        Some(json!({
-            "version": 1,
-            "node": self.node.id().0,
-            "epoch": layout.epoch,
-            "transferring": layout.next.is_some(),
-            "nodes": nodes.collect::<Value>(),
-            "absent": absent.iter().map(|it| it.0).collect::<Value>(),
-            "waits_for": awaited.map(|it| it.0).collect::<Value>(),
-            "tables": roots.collect::<Value>(),
-            "hint_bytes": peer.hint_bytes(),
-            "hints_received": stats.hints_received,
-            "repair_bytes": stats.repair_bytes,
-            "repaired_keys": stats.repaired,
-            "open_requests": peer.open_requests(),
-            "dropped_messages": stats.dropped,
-        }))
+        let roots = layout.tables.iter().map(|table| TableRoot {
+            id: table.id,
+            merkle_root: format!("{:016x}", peer.root(table.id)),
+        });
+        Some(KvStatus {
+            node: self.node.id().0,
+            epoch: layout.epoch,
+            transferring: layout.next.is_some(),
+            nodes: nodes.collect(),
+            absent: absent.iter().map(|it| it.0).collect(),
+            waits_for: awaited.map(|it| it.0).collect(),
+            tables: roots.collect(),
+            hint_bytes: peer.hint_bytes(),
+            hints_received: stats.hints_received,
+            repair_bytes: stats.repair_bytes,
+            repaired_keys: stats.repaired,
+            open_requests: peer.open_requests(),
+            dropped_messages: stats.dropped,
+        })
     }
 }

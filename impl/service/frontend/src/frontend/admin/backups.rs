@@ -8,6 +8,8 @@ use crate::frontend::response::{HttpResponse, plain};
 use crate::frontend::state::Server;
 use hyper::{Method, StatusCode};
 use ringleader_item::TableName;
+use ringleader_platform::reply::{self, Refused};
+use ringleader_subsystems::backup::reply::{BackupStarted, JobState};
 use ringleader_subsystems::backup::{Refusal, Revival};
 use serde_json::{Value, json};
 use std::str::FromStr;
@@ -62,6 +64,8 @@ impl Query {
     }
 }
 
+/// Parses an answer of the coordinator. The answer stays untyped, so that the members that a
+/// coordinator of a later release adds reach the operator.
 fn document(json: &[u8]) -> Result<Value, Refusal> {
     let object = serde_json::from_slice(json).map(Value::Object);
     object.map_err(|it| Refusal(500, format!("the coordinator's answer is unreadable: {it}")))
@@ -81,26 +85,30 @@ impl Server {
             Err(reason) => Err(Refusal(if self.settings.is_known() { 403 } else { 503 }, reason)),
         };
         activity.set_busy(false);
-        let (status, mut document) = match answer {
+        let (status, document) = match answer {
             Ok(document) => (200, document),
-            Err(Refusal(status, reason)) => (status, json!({ "reason": reason })),
+            Err(Refusal(status, reason)) => (status, reply::body(&Refused::new(reason))),
         };
-        document["version"] = 1.into();
         let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        plain(status, "application/json", document.to_string())
+        plain(status, "application/json", document)
     }
 
-    async fn run_backups(&self, route: Route, query: &Query) -> Result<Value, Refusal> {
+    async fn run_backups(&self, route: Route, query: &Query) -> Result<String, Refusal> {
         let backups = &self.backups;
         match route {
-            Route::Report => document(backups.report().await?.as_bytes()),
+            Route::Report => Ok(reply::body(&document(backups.report().await?.as_bytes())?)),
             Route::Create => {
                 let body =
                     json!({ "TableName": query.name("table")?, "BackupName": query.name("name")? });
                 let answer = backups.answer("CreateBackup", body.to_string().as_bytes()).await;
                 let answer = document(&answer.transpose()?.unwrap_or_default())?;
                 let arn = answer["BackupDetails"]["BackupArn"].as_str().unwrap_or_default();
-                Ok(json!({ "id": arn.rsplit('/').next(), "arn": arn, "state": "running" }))
+                let id = arn.rsplit('/').next().unwrap_or_default().to_owned();
+                Ok(reply::body(&BackupStarted {
+                    id,
+                    arn: arn.to_owned(),
+                    state: JobState::Running,
+                }))
             }
             Route::Restore => {
                 let request = Revival {
@@ -110,14 +118,18 @@ impl Server {
                     has_settings: query.parsed("settings")?.unwrap_or(true),
                     recovery_days: query.parsed("recovery_days")?,
                 };
-                document(backups.revive(request).await?.as_bytes())
+                Ok(reply::body(&document(backups.revive(request).await?.as_bytes())?))
             }
             Route::CreateKv => {
                 let (table, name) = (query.text("table")?, query.name("name")?);
-                backups.back_up_kv(&self.kv, (table, name.as_str()), query.value("cursor")).await
+                let cursor = query.value("cursor");
+                Ok(reply::body(
+                    &backups.back_up_kv(&self.kv, (table, name.as_str()), cursor).await?,
+                ))
             }
             Route::RestoreKv => {
-                backups.restore_kv(&self.kv, query.text("source")?, query.text("table")?).await
+                let (source, table) = (query.text("source")?, query.text("table")?);
+                Ok(reply::body(&backups.restore_kv(&self.kv, source, table).await?))
             }
         }
     }

@@ -5,8 +5,8 @@ use super::query::Query;
 use hyper::{Method, StatusCode};
 use ringleader_cluster::service::Service;
 use ringleader_item::TableName;
+use ringleader_platform::reply::{self, Refused};
 use ringleader_subsystems::check;
-use serde_json::json;
 
 pub(super) async fn answer(
     service: &Service,
@@ -40,10 +40,8 @@ pub(super) async fn answer(
             (status, it.message().to_owned())
         })
     };
-    let (status, mut document) = match answering.await {
-        Ok(progress) => (StatusCode::OK, json!(progress)),
-        Err((status, reason)) => (status, json!({ "reason": reason })),
-    };
-    document["version"] = 1.into();
-    (status, document.to_string())
+    match answering.await {
+        Ok(progress) => (StatusCode::OK, reply::body(&progress)),
+        Err((status, reason)) => (status, reply::body(&Refused::new(reason))),
+    }
 }

@@ -4,17 +4,16 @@
 use hyper::{Method, StatusCode};
 use ringleader_cluster::service::Service;
 use ringleader_platform::clock;
-use serde_json::json;
+use ringleader_platform::reply::{self, Refused};
 
 pub(super) async fn answer(
     service: &Service,
     method: &Method,
     authorized: Result<(), String>,
 ) -> (StatusCode, String) {
-    let failed =
-        |status, reason: String| (status, json!({ "version": 1, "reason": reason }).to_string());
+    let failed = |status, reason: String| (status, reply::body(&Refused::new(reason)));
     if method == Method::GET {
-        return (StatusCode::OK, clock::document(&service.node).await.to_string());
+        return (StatusCode::OK, reply::body(&clock::document(&service.node).await));
     }
     if let Err(reason) = authorized {
         return failed(StatusCode::FORBIDDEN, reason);
@@ -22,8 +21,8 @@ pub(super) async fn answer(
     match clock::accept(&service.node).await {
         Ok(missed) => {
             let mut document = clock::document(&service.node).await;
-            document["not_accepted_by"] = missed.iter().map(|it| it.0).collect();
-            (StatusCode::OK, document.to_string())
+            document.not_accepted_by = Some(missed.iter().map(|it| it.0).collect());
+            (StatusCode::OK, reply::body(&document))
         }
         Err(reason) => failed(StatusCode::CONFLICT, reason),
     }

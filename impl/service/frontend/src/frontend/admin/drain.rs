@@ -7,33 +7,42 @@ use hyper::StatusCode;
 use ringleader_cluster::control::messages::{Request, Response};
 use ringleader_cluster::control::{ASK_TIMEOUT, Registry};
 use ringleader_core::host::NodeId;
-use serde_json::json;
+use ringleader_platform::reply::{self, Outcome, Refused};
+use serde::Serialize;
+
+/// The reply to a request that the control plane has accepted.
+#[derive(Serialize)]
+struct Accepted {
+    outcome: Outcome,
+}
 
 pub(super) async fn answer(
     registry: &Registry,
     query: &Query,
     authorized: Result<(), String>,
 ) -> (StatusCode, String) {
-    let refused = |status, outcome: &str, reason: String| {
-        (status, json!({ "version": 1, "outcome": outcome, "reason": reason }).to_string())
+    let refused = |status, outcome, reason: String| {
+        (status, reply::body(&Refused::with_outcome(outcome, reason)))
     };
     if let Err(reason) = authorized {
-        return refused(StatusCode::FORBIDDEN, "refused", reason);
+        return refused(StatusCode::FORBIDDEN, Outcome::Refused, reason);
     }
     let Some((node, cancel)) = drain_in(query) else {
         let reason = "a query of node=ID, and maybe &cancel".to_owned();
-        return refused(StatusCode::BAD_REQUEST, "not understood", reason);
+        return refused(StatusCode::BAD_REQUEST, Outcome::NotUnderstood, reason);
     };
     if cancel && ringleader_cluster::recovery::is_fenced(registry, node) {
         let reason = format!("node {node} is fenced; start an empty node with --join instead");
-        return refused(StatusCode::CONFLICT, "refused", reason);
+        return refused(StatusCode::CONFLICT, Outcome::Refused, reason);
     }
     match registry.ask(&Request::Drain { node, cancel }, ASK_TIMEOUT).await {
         Some(Response::Done) => {
-            let outcome = if cancel { "done" } else { "begun" };
-            (StatusCode::OK, json!({ "version": 1, "outcome": outcome }).to_string())
+            let outcome = if cancel { Outcome::Done } else { Outcome::Begun };
+            (StatusCode::OK, reply::body(&Accepted { outcome }))
         }
-        Some(Response::Refused(why)) => refused(StatusCode::CONFLICT, "refused", why.to_string()),
+        Some(Response::Refused(why)) => {
+            refused(StatusCode::CONFLICT, Outcome::Refused, why.to_string())
+        }
         _ => (StatusCode::SERVICE_UNAVAILABLE, no_control_plane()),
     }
 }

@@ -10,8 +10,9 @@ use crate::frontend::response::{HttpResponse, line, plain};
 use hyper::StatusCode;
 use ringleader_cluster::service::Service;
 use ringleader_core::host::NodeId;
+use ringleader_platform::reply;
 use ringleader_subsystems::health::Monitor;
-use serde_json::{Value, json};
+use ringleader_subsystems::health::reply::SafeToStop;
 
 /// Returns whether a replica of a partition or of the control group has halted.
 pub(super) fn has_halted_partition(service: &Service) -> bool {
@@ -40,18 +41,21 @@ pub(super) async fn safe_to_stop(
     monitor: &Monitor,
     query: Option<&str>,
 ) -> HttpResponse {
-    let answer = |status, node: Option<NodeId>, reasons: Value| {
+    let answer = |status, node: Option<NodeId>, reasons: Vec<String>| {
         let (node, safe) = (node.map(|it| it.0), status == StatusCode::OK);
-        let document = json!({ "version": 1, "node": node, "safe": safe, "reasons": reasons });
-        plain(status, "application/json", document.to_string())
+        plain(status, "application/json", reply::body(&SafeToStop { node, safe, reasons }))
     };
     let node = match query.filter(|it| !it.is_empty()) {
         // A router holds no data.
-        None if service.node.is_client() => return answer(StatusCode::OK, None, json!([])),
+        None if service.node.is_client() => return answer(StatusCode::OK, None, Vec::new()),
         None => service.node.id(),
         Some(query) if let Some(Ok(id)) = query.strip_prefix("node=").map(str::parse) => NodeId(id),
         Some(_) => {
-            return answer(StatusCode::BAD_REQUEST, None, json!(["the only query is node=ID"]));
+            return answer(
+                StatusCode::BAD_REQUEST,
+                None,
+                vec!["the only query is node=ID".to_owned()],
+            );
         }
     };
     let (status, reasons) = match monitor.survey().await.reasons_to_keep(node) {
@@ -59,5 +63,5 @@ pub(super) async fn safe_to_stop(
         Some(reasons) => (StatusCode::SERVICE_UNAVAILABLE, reasons),
         None => (StatusCode::NOT_FOUND, vec![format!("the cluster has no node {node}")]),
     };
-    answer(status, Some(node), reasons.into())
+    answer(status, Some(node), reasons)
 }

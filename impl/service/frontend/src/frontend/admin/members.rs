@@ -6,6 +6,7 @@
 //! the change, and any node accepts the request.
 
 use super::query::Query;
+use crate::reply::members::Document;
 use hyper::StatusCode;
 use ringleader_cluster::control::messages::{Request, Response};
 use ringleader_cluster::control::{ASK_TIMEOUT, Registry};
@@ -14,8 +15,8 @@ use ringleader_core::control::{self, GroupRecord, Task};
 use ringleader_core::group::{Change, ChangeRefusal};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::ChangeOutcome;
+use ringleader_platform::reply::Outcome;
 use ringleader_replica::Refusal;
-use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -25,31 +26,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a request waits for the change to finish before it answers `begun`. A learner may take
 /// hours to catch up.
 const WAIT: Duration = Duration::from_secs(20);
-
-/// The response, which describes the state of a change.
-#[derive(Debug, Serialize)]
-struct Document {
-    version: u32,
-    /// `done`, `begun`, `refused`, `not leader`, `unknown`, or `not understood`.
-    outcome: &'static str,
-    /// The reason for a refusal.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
-    /// The group's leader, as far as this node knows.
-    leader: Option<u64>,
-    /// The members, if the leader refused the change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    members: Option<Vec<u64>>,
-    /// Whether a refusal is temporary, so that a retry may succeed.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    retry: bool,
-}
-
-impl Document {
-    fn new(outcome: &'static str, reason: Option<String>) -> Self {
-        Self { version: 1, outcome, reason, leader: None, members: None, retry: false }
-    }
-}
 
 /// The membership change that a query requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,16 +44,16 @@ pub(super) async fn answer(
     let homes = super::homes(service).count();
     let asked = asked_in(query).filter(|it| super::homes(service).any(|home| home == it.group));
     let (status, mut document) = match (authorized, asked) {
-        (Err(reason), _) => (StatusCode::FORBIDDEN, Document::new("refused", Some(reason))),
+        (Err(reason), _) => (StatusCode::FORBIDDEN, Document::new(Outcome::Refused, Some(reason))),
         (Ok(()), None) => {
             let reason =
                 format!("a query of add=ID or remove=ID, and maybe group=N with N below {homes}");
-            (StatusCode::BAD_REQUEST, Document::new("not understood", Some(reason)))
+            (StatusCode::BAD_REQUEST, Document::new(Outcome::NotUnderstood, Some(reason)))
         }
         (Ok(()), Some(asked)) => {
             tracing::info!(?asked, "asked to change the members");
             let changed = timeout(WAIT, change(service, asked)).await;
-            changed.unwrap_or((StatusCode::ACCEPTED, Document::new("begun", None)))
+            changed.unwrap_or((StatusCode::ACCEPTED, Document::new(Outcome::Begun, None)))
         }
     };
     document.leader = service.node.leader(asked.map_or(GroupId(0), |it| it.group)).map(|it| it.0);
@@ -109,24 +85,27 @@ async fn change_here(service: &Service, asked: Asked) -> (StatusCode, Document) 
     let Some(slot) = asked.node.configured() else {
         let reason =
             "a node that has joined gets replicas by itself, and leaves by `ringleader drain`";
-        return (StatusCode::BAD_REQUEST, Document::new("not understood", Some(reason.to_owned())));
+        return (
+            StatusCode::BAD_REQUEST,
+            Document::new(Outcome::NotUnderstood, Some(reason.to_owned())),
+        );
     };
     let change = if asked.is_add { Change::Add(slot) } else { Change::Remove(slot) };
     match service.node.group(asked.group, &[]).handle.change(change).await {
-        ChangeOutcome::Done => (StatusCode::OK, Document::new("done", None)),
+        ChangeOutcome::Done => (StatusCode::OK, Document::new(Outcome::Done, None)),
         ChangeOutcome::NotLeader { .. } => {
-            (StatusCode::MISDIRECTED_REQUEST, Document::new("not leader", None))
+            (StatusCode::MISDIRECTED_REQUEST, Document::new(Outcome::NotLeader, None))
         }
         ChangeOutcome::Refused(why) => {
             let report =
                 service.node.report(asked.group).filter(|_| matches!(why, Refusal::Change(_)));
             let members = report.map(|it| it.status.voters.iter().map(|it| it.0.into()).collect());
             let retry = matches!(why, Refusal::Change(it) if it != ChangeRefusal::NoChange);
-            let document = Document::new("refused", Some(why.to_string()));
+            let document = Document::new(Outcome::Refused, Some(why.to_string()));
             (StatusCode::CONFLICT, Document { members, retry, ..document })
         }
         ChangeOutcome::Unknown => {
-            (StatusCode::INTERNAL_SERVER_ERROR, Document::new("unknown", None))
+            (StatusCode::INTERNAL_SERVER_ERROR, Document::new(Outcome::Unknown, None))
         }
     }
 }
@@ -139,7 +118,7 @@ async fn change_by_control_plane(registry: &Registry, asked: Asked) -> (StatusCo
             .await
         {
             Some(Response::Refused(control::Refusal::NoChange)) => {
-                return (StatusCode::OK, Document::new("done", None));
+                return (StatusCode::OK, Document::new(Outcome::Done, None));
             }
             // Wait until the group is idle and ask again. The next answer shows whether the change
             // has succeeded.
@@ -147,9 +126,12 @@ async fn change_by_control_plane(registry: &Registry, asked: Asked) -> (StatusCo
                 until(registry, group, |it| it.task == Task::Idle).await;
             }
             Some(Response::Refused(why)) => {
-                return (StatusCode::CONFLICT, Document::new("refused", Some(why.to_string())));
+                return (
+                    StatusCode::CONFLICT,
+                    Document::new(Outcome::Refused, Some(why.to_string())),
+                );
             }
-            _ => return (StatusCode::INTERNAL_SERVER_ERROR, Document::new("unknown", None)),
+            _ => return (StatusCode::INTERNAL_SERVER_ERROR, Document::new(Outcome::Unknown, None)),
         }
     }
 }

@@ -1,81 +1,20 @@
 //! `GET /ringleader/partitions` and `GET /ringleader/cluster`: the control plane's view of the cluster.
 
+use crate::reply::partitions::{
+    Cluster, Details, Document, Node, Partition, Replica, ReplicaKind, State,
+};
 use hyper::StatusCode;
 use ringleader_cluster::control::Registry;
 use ringleader_cluster::control::messages::{Request, Response};
 use ringleader_core::control::{Health, NodeState, NodeView, PartitionView, ReplicaView, Task};
 use ringleader_core::host::GroupId;
+use ringleader_platform::reply::{self, Outcome, Refused};
+use ringleader_subsystems::health::reply::Liveness;
 use serde::Serialize;
-use serde_json::json;
 use std::time::Duration;
 
 /// How long a request waits for the control plane. This is longer than an election.
 const ASK_TIMEOUT: Duration = Duration::from_secs(4);
-
-#[derive(Serialize)]
-struct Document {
-    version: u32,
-    #[serde(flatten)]
-    cluster: Option<Cluster>,
-    partitions: Vec<Partition>,
-}
-
-#[derive(Serialize)]
-struct Cluster {
-    /// The node that answers.
-    node: u64,
-    /// The nodes of the control group.
-    control: Vec<u64>,
-    nodes: Vec<Node>,
-}
-
-#[derive(Serialize)]
-struct Node {
-    id: u64,
-    zone: String,
-    weight: u32,
-    state: &'static str,
-    health: &'static str,
-    api_address: String,
-    peer_address: String,
-    replicas: usize,
-    leaders: u32,
-    load_percent: u32,
-}
-
-#[derive(Serialize)]
-struct Partition {
-    id: u64,
-    table: String,
-    index: Option<String>,
-    /// The partition's first token and, in `end`, its last, as 32 hexadecimal digits. Tokens are
-    /// too large for JSON numbers.
-    start: String,
-    end: String,
-    epoch: u64,
-    leader: Option<u64>,
-    bytes: u64,
-    replicas: Vec<Replica>,
-    #[serde(flatten)]
-    details: Option<Details>,
-}
-
-#[derive(Serialize)]
-struct Details {
-    items: u64,
-    reads_per_second: u32,
-    writes_per_second: u32,
-    task: &'static str,
-    joining: Option<Replica>,
-    not_split: Option<String>,
-}
-
-#[derive(Serialize)]
-struct Replica {
-    node: u64,
-    zone: String,
-    kind: &'static str,
-}
 
 /// Returns the list of partitions. With `in_detail`, the document also includes their load and the
 /// list of nodes.
@@ -90,7 +29,7 @@ pub(super) async fn answer(registry: &Registry, in_detail: bool) -> (StatusCode,
 pub(super) fn no_control_plane() -> String {
     let reason = "the control plane does not answer: it needs a majority of its nodes and feature \
                   level 3";
-    json_text(&json!({ "version": 1, "outcome": "unknown", "reason": reason }))
+    reply::body(&Refused::with_outcome(Outcome::Unknown, reason))
 }
 
 fn json_text(document: &impl Serialize) -> String {
@@ -128,15 +67,15 @@ fn node(NodeView { record, health, replicas, leaders, load_percent, .. }: NodeVi
         zone: record.info.zone,
         weight: record.info.weight,
         state: match record.state {
-            NodeState::Draining => "draining",
-            NodeState::Removed => "removed",
-            NodeState::Active | _ => "active",
+            NodeState::Draining => State::Draining,
+            NodeState::Removed => State::Removed,
+            NodeState::Active | _ => State::Active,
         },
         health: match health {
-            Health::Live => "live",
-            Health::Dead => "dead",
-            Health::ZoneSilent => "zone silent",
-            Health::Silent | _ => "silent",
+            Health::Live => Liveness::Live,
+            Health::Dead => Liveness::Dead,
+            Health::ZoneSilent => Liveness::ZoneSilent,
+            Health::Silent | _ => Liveness::Silent,
         },
         api_address: record.info.api_address,
         peer_address: record.info.peer_address,
@@ -158,7 +97,8 @@ fn partition(view: PartitionView, in_detail: bool) -> Partition {
             Task::Remove { .. } => "removing a replica",
             Task::Fork { .. } => "splitting",
             Task::Idle | _ => "none",
-        },
+        }
+        .to_owned(),
         joining: joining.map(replica),
         not_split: holding.not_split,
     });
@@ -177,5 +117,9 @@ fn partition(view: PartitionView, in_detail: bool) -> Partition {
 }
 
 fn replica(ReplicaView { node, zone, is_log, .. }: ReplicaView) -> Replica {
-    Replica { node: node.0, zone, kind: if is_log { "log" } else { "storage" } }
+    Replica {
+        node: node.0,
+        zone,
+        kind: if is_log { ReplicaKind::Log } else { ReplicaKind::Storage },
+    }
 }

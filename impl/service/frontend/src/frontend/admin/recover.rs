@@ -3,49 +3,53 @@
 //! `GET /ringleader/recover` returns the progress.
 
 use super::query::Query;
+use crate::reply::recover::Planned;
 use hyper::{Method, StatusCode};
 use ringleader_cluster::control::Registry;
 use ringleader_cluster::recovery::{self, Order};
 use ringleader_core::host::NodeId;
-use serde_json::{Value, json};
+use ringleader_platform::reply::{self, Outcome, Refused};
 
 pub(super) async fn answer(
     registry: &Registry,
     (method, query): (&Method, &Query),
     authorized: Result<(), String>,
 ) -> (StatusCode, String) {
-    let refused =
-        |status, reason: &str| (status, json!({ "outcome": "refused", "reason": reason }));
-    let (status, mut document) = match (authorized, order_in(query)) {
+    let refused = |status, reason: &str| {
+        (status, reply::body(&Refused::with_outcome(Outcome::Refused, reason)))
+    };
+    match (authorized, order_in(query)) {
         (Err(reason), _) => refused(StatusCode::FORBIDDEN, &reason),
         _ if method == Method::GET => {
-            (StatusCode::OK, json!(recovery::progress(registry.node()).await))
+            (StatusCode::OK, reply::body(&recovery::progress(registry.node()).await))
         }
         (_, None) => refused(
             StatusCode::BAD_REQUEST,
             "the query takes lost=ID for each lost node, confirm and create_empty",
         ),
         (_, Some((order, is_confirmed))) => match carry_out(registry, order, is_confirmed).await {
-            Ok(document) => (StatusCode::OK, document),
+            Ok(planned) => (StatusCode::OK, reply::body(&planned)),
             Err(reason) => refused(StatusCode::CONFLICT, &reason),
         },
-    };
-    document["version"] = 1.into();
-    (status, document.to_string())
+    }
 }
 
-async fn carry_out(registry: &Registry, order: Order, is_confirmed: bool) -> Result<Value, String> {
+async fn carry_out(
+    registry: &Registry,
+    order: Order,
+    is_confirmed: bool,
+) -> Result<Planned, String> {
     let plan = recovery::plan(registry, &order).await?;
     let outcome = if !plan.is_needed() {
-        "not needed"
+        Outcome::NotNeeded
     } else if is_confirmed {
         plan.check(order.create_empty)?;
         recovery::begin(registry.node(), order).await?;
-        "begun"
+        Outcome::Begun
     } else {
-        "planned"
+        Outcome::Planned
     };
-    Ok(json!({ "outcome": outcome, "plan": plan }))
+    Ok(Planned { outcome, plan })
 }
 
 /// Parses a query into a recovery order and whether that order is confirmed.

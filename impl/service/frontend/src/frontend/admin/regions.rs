@@ -5,8 +5,8 @@ use super::query::Query;
 use crate::frontend::response::{HttpResponse, plain};
 use clap::ValueEnum as _;
 use hyper::{Method, StatusCode};
+use ringleader_platform::reply::{self, Refused};
 use ringleader_subsystems::global::{Global, Switch};
-use serde_json::json;
 
 pub(super) async fn answer(
     global: &Global,
@@ -29,10 +29,10 @@ pub(super) async fn answer(
                 .await
                 .map_err(|it| (StatusCode::SERVICE_UNAVAILABLE, it.to_string()))?;
         }
-        Ok((StatusCode::OK, global.report().await))
+        Ok((StatusCode::OK, reply::body(&global.report().await)))
     };
     let (status, document) = answering.await.unwrap_or_else(|(status, reason): (_, String)| {
-        (status, json!({ "version": 1, "reason": reason }))
+        (status, reply::body(&Refused::new(reason)))
     });
-    plain(status, "application/json", document.to_string())
+    plain(status, "application/json", document)
 }

@@ -14,7 +14,7 @@ use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use ringleader_api::{ApiError, ErrorKind};
-use serde_json::json;
+use ringleader_platform::reply::{self, Outcome, Refused};
 
 /// The method and path of each route, and the policy action that it requires. A route without an
 /// action is open to any client.
@@ -92,13 +92,13 @@ impl Server {
             match authorized {
                 // A node that has just started cannot tell yet whether the request needs a signature.
                 Err(reason) if reason.ends_with(NOT_REACHED) && !is_public => {
-                    let document = json!({ "version": 1, "reason": reason });
-                    plain(StatusCode::SERVICE_UNAVAILABLE, "application/json", document.to_string())
+                    let document = reply::body(&Refused::new(reason));
+                    plain(StatusCode::SERVICE_UNAVAILABLE, "application/json", document)
                 }
                 Ok(()) if let Err(reason) = &query => {
                     let document =
-                        json!({ "version": 1, "outcome": "not understood", "reason": reason });
-                    plain(StatusCode::BAD_REQUEST, "application/json", document.to_string())
+                        reply::body(&Refused::with_outcome(Outcome::NotUnderstood, reason));
+                    plain(StatusCode::BAD_REQUEST, "application/json", document)
                 }
                 Ok(()) | Err(_) => {
                     self.answer_route((request, &query.unwrap_or_default()), authorized, activity)
@@ -135,19 +135,18 @@ impl Server {
             }
             caller.run(&command, self.verifier()?.as_ref().map(|it| &it.issuer)).await
         };
-        let (status, mut document) = match running.await {
-            Ok(document) => (StatusCode::OK, document),
+        let (status, document) = match running.await {
+            Ok(answer) => (StatusCode::OK, reply::body(&answer)),
             Err(error) => {
                 let status = match error.status() {
                     500.. => StatusCode::SERVICE_UNAVAILABLE,
                     _ if error.kind() == ErrorKind::Validation => StatusCode::BAD_REQUEST,
                     _ => StatusCode::FORBIDDEN,
                 };
-                (status, json!({ "reason": error.message() }))
+                (status, reply::body(&Refused::new(error.message())))
             }
         };
-        document["version"] = 1.into();
-        plain(status, "application/json", document.to_string())
+        plain(status, "application/json", document)
     }
 
     async fn authorize(

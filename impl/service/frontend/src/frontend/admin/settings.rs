@@ -3,15 +3,14 @@
 use super::query::Query;
 use hyper::StatusCode;
 use ringleader_cluster::settings::{ChangeError, ClusterSettings};
-use serde_json::json;
+use ringleader_platform::reply::{self, Refused};
 
 pub(super) async fn answer(
     settings: &ClusterSettings,
     query: &Query,
     authorized: Result<(), String>,
 ) -> (StatusCode, String) {
-    let failed =
-        |status, reason: String| (status, json!({ "version": 1, "reason": reason }).to_string());
+    let failed = |status, reason: String| (status, reply::body(&Refused::new(reason)));
     if let Err(reason) = authorized {
         return failed(StatusCode::FORBIDDEN, reason);
     }
@@ -23,7 +22,7 @@ pub(super) async fn answer(
         return failed(StatusCode::BAD_REQUEST, "the query has no NAME=VALUE".to_owned());
     }
     match Box::pin(settings.change(&changes)).await {
-        Ok(()) => (StatusCode::OK, settings.document().await.to_string()),
+        Ok(()) => (StatusCode::OK, reply::body(&settings.document().await)),
         Err(ChangeError::Refused(reason)) => failed(StatusCode::BAD_REQUEST, reason),
         Err(error) => failed(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     }

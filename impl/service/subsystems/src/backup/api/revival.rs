@@ -5,10 +5,11 @@
 //! loading the items shows up neither in the table's stream nor in its recovery window. Until then,
 //! the settings are stored in the job's request.
 
-use super::{Answer, invalid, merged};
+use super::invalid;
 use crate::backup::coordinator::{Coordinator, RETRY_DELAY};
 use crate::backup::ledger::Documents;
 use crate::backup::records::{Job, Kind, RECOVERY_DAYS_MAX, Source, Stage};
+use crate::backup::reply::{RestoreSource, RestoreStarted};
 use crate::backup::unavailable;
 use ringleader_api::header::TARGET_PREFIX;
 use ringleader_api::{ApiError, Call, parse_call};
@@ -60,7 +61,10 @@ impl Documents {
 impl Coordinator {
     /// Starts a disaster restore and describes its job. If an earlier restore has created the
     /// target or is still doing so, describes that job instead.
-    pub(in crate::backup) async fn revive(&self, request: &Revival) -> Answer {
+    pub(in crate::backup) async fn revive(
+        &self,
+        request: &Revival,
+    ) -> Result<RestoreStarted, ApiError> {
         let target = &request.target;
         let table = self.backups.table(target).await?;
         let is_current = |job: &&Job| {
@@ -89,10 +93,8 @@ impl Coordinator {
                 (added.await??, false)
             }
         };
-        Ok(merged(
-            self.report_job(&job),
-            json!({ "source": job.request[SOURCE], "earlier": is_earlier }),
-        ))
+        let source = RestoreSource::deserialize(&job.request[SOURCE]).ok();
+        Ok(RestoreStarted { job: self.report_job(&job), source, earlier: is_earlier })
     }
 
     async fn revival_job(&self, request: &Revival) -> Result<Job, ApiError> {
@@ -102,7 +104,11 @@ impl Coordinator {
         let (schema, origin, point, days) = self.read_source(request).await?;
         self.keep_encryption(&schema).await?;
         let old = &schema.description;
-        let source = json!({ "id": request.source, "table": old.definition.name, "time": time_text(origin.unix_ms) });
+        let source = RestoreSource::new(
+            request.source.clone(),
+            old.definition.name.to_string(),
+            time_text(origin.unix_ms),
+        );
         let parameters = self.renamed(&schema, &request.target)?;
         let mut job =
             self.new_job(Kind::Restore, self.new_table(&parameters, origin)?, Source::Ready(point));
