@@ -18,6 +18,7 @@ mod join;
 mod key;
 mod local;
 mod members;
+mod received;
 mod recover;
 mod region;
 mod rejoin;

@@ -2,8 +2,12 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_frontend::access::Command;
+use ringleader_frontend::reply::access::{
+    CreatedKey, CreatedUser, Explanation, Listing, PolicyText, Warnings,
+};
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::process::{print, print_progress};
 use serde_json::{Value, json};
@@ -67,71 +71,72 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     }
     let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
     let (signer, body) = (
-        arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?)?,
+        arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?,
         body.to_string(),
     );
     let request = (Method::POST, "/ringleader/access", body.as_bytes());
     let (code, answer) =
         endpoint::exchange_body(at, request, TIMEOUT, trust, signer.as_ref()).map_err(silent)?;
-    for warning in elements(&answer["warnings"]) {
-        print_progress(&format!("warning: {}", text(warning)));
+    for warning in parsed::<Warnings>(&answer).unwrap_or_default().warnings {
+        print_progress(&format!("warning: {}", text(&warning)));
     }
+    let reason = text(&reason(&answer).unwrap_or_default());
     match code {
         200 if arguments.json => print(&answer.to_string()),
-        200 => show(command, &answer),
-        400..500 => return Err(Failure::Configuration(text(&answer["reason"]))),
-        _ => return Err(Failure::NoAnswer(text(&answer["reason"]))),
+        200 => show(command, &answer)?,
+        400..500 => return Err(Failure::Configuration(reason)),
+        _ => return Err(Failure::NoAnswer(reason)),
     }
-    Ok(if answer["allowed"] == false { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    let is_denied =
+        matches!(command, Command::Explain(_)) && !parsed::<Explanation>(&answer)?.allowed;
+    Ok(if is_denied { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-/// Returns a JSON string with its control characters replaced, so that it is safe to print to a
+/// Returns a string with its control characters replaced, so that it is safe to print to a
 /// terminal.
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().replace(char::is_control, "\u{fffd}")
-}
-
-fn elements(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+fn text(value: &str) -> String {
+    value.replace(char::is_control, "\u{fffd}")
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "most changes print nothing")]
-fn show(command: &Command, answer: &Value) {
+fn show(command: &Command, answer: &Value) -> Result<(), Failure> {
     match command {
-        Command::CreateUser { .. } => print(&text(&answer["arn"])),
+        Command::CreateUser { .. } => print(&text(&parsed::<CreatedUser>(answer)?.arn)),
         Command::CreateKey { user } => {
-            let [id, secret] = ["access_key_id", "secret_access_key"].map(|it| text(&answer[it]));
+            let key: CreatedKey = parsed(answer)?;
+            let (id, secret) = (text(&key.access_key_id), text(&key.secret_access_key));
             print(&format!(
                 "\n[{user}]\naws_access_key_id = {id}\naws_secret_access_key = {secret}"
             ));
         }
-        Command::GetPolicy { .. } => {
-            print(answer["document"].as_str().unwrap_or_default().trim_end());
-        }
+        Command::GetPolicy { .. } => print(parsed::<PolicyText>(answer)?.document.trim_end()),
         Command::List => {
-            for (name, user) in answer["users"].as_object().into_iter().flatten() {
+            let Listing { users, policies, audited } = parsed(answer)?;
+            for (name, user) in users {
                 print(&format!(
                     "user {name}: policies {}, keys {}, tags {}",
-                    user["policies"], user["keys"], user["tags"]
+                    json!(user.policies),
+                    json!(user.keys),
+                    json!(user.tags)
                 ));
             }
-            for (name, _) in answer["policies"].as_object().into_iter().flatten() {
+            for name in policies.keys() {
                 print(&format!("policy {name}"));
             }
-            elements(&answer["audited"]).for_each(|it| print(&format!("audited {}", text(it))));
+            for table in audited {
+                print(&format!("audited {}", text(&table)));
+            }
         }
         Command::Explain(_) => {
-            print(&format!(
-                "{}: {}",
-                if answer["allowed"] == true { "allowed" } else { "denied" },
-                text(&answer["reason"])
-            ));
-            for it in elements(&answer["statements"]) {
+            let Explanation { allowed, reason, statements, .. } = parsed(answer)?;
+            print(&format!("{}: {}", if allowed { "allowed" } else { "denied" }, text(&reason)));
+            for it in statements {
                 let [policy, statement, effect, reason] =
-                    ["policy", "statement", "effect", "reason"].map(|name| text(&it[name]));
+                    [it.policy, it.statement, it.effect, it.reason].map(|it| text(&it));
                 print(&format!("  {policy}, statement {statement} ({effect}): {reason}"));
             }
         }
         _ => {}
     }
+    Ok(())
 }

@@ -131,7 +131,7 @@ fn fetch(arguments: &Arguments) -> Result<Report, Failure> {
     let Arguments { endpoint, trust, key, .. } = arguments;
     let failed = |why: &dyn std::fmt::Display| Failure::NoAnswer(format!("{endpoint}: {why}"));
     let signer =
-        key.signer_for(&endpoint::status(endpoint, trust).map_err(|error| failed(&error))?)?;
+        key.signer_for(&endpoint::status(endpoint, trust).map_err(|error| failed(&error))?.reply)?;
     let request = (Method::GET, "/ringleader/capacity");
     match endpoint::exchange(endpoint, request, TIMEOUT, trust, signer.as_ref()) {
         Ok((200, document)) => serde_json::from_value(document).map_err(|error| failed(&error)),

@@ -9,6 +9,7 @@
 
 mod cluster;
 mod create;
+mod job;
 mod list;
 mod output;
 mod restore;

@@ -3,12 +3,13 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
+use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_item::TableName;
 use ringleader_platform::exit::Failure;
+use ringleader_platform::reply;
 use ringleader_platform::system::process::{print, print_progress};
 use ringleader_subsystems::check::{Progress, Stage};
-use serde_json::json;
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -54,9 +55,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         status.map_err(|error| Failure::NoAnswer(format!("{}: {error}", arguments.endpoint)))?;
     let result = follow(arguments, arguments.key.signer_for(&status)?.as_ref())?;
     if arguments.json {
-        let mut document = json!(result);
-        document["version"] = 1.into();
-        print(&document.to_string());
+        print(&reply::body(&result));
     } else {
         describe(&result);
     }
@@ -108,15 +107,10 @@ fn ask(
         let why =
             match endpoint::exchange(at, (method.clone(), path), TIMEOUT, &arguments.trust, signer)
             {
-                Ok((200, document)) => {
-                    return serde_json::from_value(document)
-                        .map_err(|it| Failure::NoAnswer(format!("the node's answer: {it}")));
-                }
+                Ok((200, document)) => return parsed(&document),
                 Ok((status, document)) => {
-                    let reason = document["reason"]
-                        .as_str()
-                        .unwrap_or("the node runs a release without `check`")
-                        .to_owned();
+                    let reason = reason(&document)
+                        .unwrap_or_else(|| "the node runs a release without `check`".to_owned());
                     if status < 500 {
                         return Err(Failure::Configuration(reason));
                     }

@@ -2,10 +2,11 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::{parsed, reason};
 use hyper::Method;
+use ringleader_platform::clock::reply::ClockReport;
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::process::print;
-use serde_json::Value;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -56,15 +57,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let answer = endpoint::exchange(at, (method, ROUTE), TIMEOUT, trust, signer.as_ref());
     let (code, document) = answer.map_err(silent)?;
-    let reason = document["reason"].as_str().unwrap_or("the node runs a release without `clock`");
-    match code {
-        200 if arguments.json => print(&document.to_string()),
-        200 => show(&document),
-        400..500 => return Err(Failure::Configuration(reason.to_owned())),
-        _ => return Err(Failure::NoAnswer(reason.to_owned())),
+    let reason =
+        reason(&document).unwrap_or_else(|| "the node runs a release without `clock`".to_owned());
+    let report: ClockReport = match code {
+        200 => parsed(&document)?,
+        400..500 => return Err(Failure::Configuration(reason)),
+        _ => return Err(Failure::NoAnswer(reason)),
+    };
+    if arguments.json {
+        print(&document.to_string());
+    } else {
+        show(&report);
     }
     let missed: Vec<_> =
-        list(&document["not_accepted_by"]).map(|it| format!("node {it}")).collect();
+        report.not_accepted_by.iter().flatten().map(|it| format!("node {it}")).collect();
     if missed.is_empty() {
         return Ok(());
     }
@@ -74,19 +80,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     )))
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
-fn show(document: &Value) {
-    let seconds = (document["time_ms"].as_u64().unwrap_or(0) / 1_000).min(SECONDS_MAX);
+fn show(report: &ClockReport) {
+    let seconds = (report.time_ms / 1_000).min(SECONDS_MAX);
     let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds));
     print(&format!("the cluster's time is {date}"));
-    for node in list(&document["nodes"]) {
-        let offset = node["ahead_ms"]
-            .as_f64()
-            .map(|ms| format!("{:+.1} s", (ms / 100.0).round() / 10.0 + 0.0));
-        print(&format!("  node {}: {}", node["id"], offset.as_deref().unwrap_or("no answer")));
+    for node in &report.nodes {
+        #[expect(clippy::cast_precision_loss, reason = "the offset is shown rounded")]
+        let offset =
+            node.ahead_ms.map(|ms| format!("{:+.1} s", (ms as f64 / 100.0).round() / 10.0 + 0.0));
+        print(&format!("  node {}: {}", node.id, offset.as_deref().unwrap_or("no answer")));
     }
-    list(&document["problems"]).filter_map(Value::as_str).for_each(print);
+    for problem in &report.problems {
+        print(problem);
+    }
 }

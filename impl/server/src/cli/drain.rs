@@ -2,9 +2,11 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::reason;
 use hyper::Method;
+use ringleader_frontend::reply::partitions::State;
 use ringleader_platform::exit::Failure;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::{self, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -55,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { endpoint: at, trust, cancel, .. } = arguments;
     let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
     let status = endpoint::status(at, trust).map_err(silent)?;
-    let node = arguments.node.or(status["id"].as_u64());
+    let node = arguments.node.or(status.id);
     let node = node.ok_or_else(|| Failure::Configuration("name a node with --node".to_owned()))?;
     if *cancel && arguments.node.is_none() {
         check_cancelled_node(arguments, node)?;
@@ -64,43 +66,47 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let path = format!("/ringleader/drain?node={node}{}", if *cancel { "&cancel" } else { "" });
     let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
     let (code, answer) = answer.map_err(silent)?;
-    let reason = answer["reason"].as_str().unwrap_or("unknown").to_owned();
+    let reason = reason(&answer).unwrap_or_else(|| "unknown".to_owned());
     match code {
         200 => {}
         400..500 => return Err(Failure::Configuration(reason)),
         _ => return Err(Failure::NoAnswer(reason)),
     }
-    let state = if *cancel { "active" } else { wait(arguments, node)? };
-    let reasons = if state == "draining" { reasons(arguments, node) } else { Vec::new() };
+    let state = if *cancel { State::Active } else { wait(arguments, node)? };
+    let reasons = if state == State::Draining { reasons(arguments, node) } else { Vec::new() };
     if arguments.json {
         let mut document = json!({ "version": 1, "node": node, "state": state });
         if !reasons.is_empty() {
             document["reasons"] = json!(reasons);
         }
         say(&document.to_string());
-    } else if state == "removed" {
+    } else if state == State::Removed {
         say(&format!("node {node} is empty and may be switched off"));
-    } else if state == "active" {
+    } else if state == State::Active {
         say(&format!("node {node} is active"));
     }
     match state {
-        "draining" => {
+        State::Draining => {
             let parts = [vec![format!("node {node} is still draining")], reasons].concat();
             Err(Failure::NoAnswer(parts.join("; ")))
         }
-        "active" if !cancel => Err(Failure::Configuration("the drain was cancelled".to_owned())),
-        _ => Ok(()),
+        State::Active if !cancel => {
+            Err(Failure::Configuration("the drain was cancelled".to_owned()))
+        }
+        State::Active | State::Removed | State::Other(_) => Ok(()),
     }
 }
 
 /// Refuses to cancel the drain of the endpoint's own node if that node is active while other nodes
 /// are draining. In that case the operator must have meant one of the draining nodes.
 fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
-    let cluster = endpoint::cluster(&arguments.endpoint, &arguments.trust).unwrap_or_default();
-    let nodes = || cluster["nodes"].as_array().into_iter().flatten();
+    let cluster = endpoint::cluster(&arguments.endpoint, &arguments.trust)
+        .map(|it| it.reply)
+        .unwrap_or_default();
+    let nodes = || cluster.nodes().iter();
     let draining: Vec<_> =
-        nodes().filter(|it| it["state"] == "draining").map(|it| it["id"].to_string()).collect();
-    if draining.is_empty() || !nodes().any(|it| it["id"] == node && it["state"] == "active") {
+        nodes().filter(|it| it.state == State::Draining).map(|it| it.id.to_string()).collect();
+    if draining.is_empty() || !nodes().any(|it| it.id == node && it.state == State::Active) {
         return Ok(());
     }
     Err(Failure::Configuration(format!(
@@ -110,23 +116,21 @@ fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure>
 }
 
 /// Waits until the drain ends or the timeout expires, and returns the node's state at that time.
-fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
-    let (started, mut answered, mut shown) = (Instant::now(), Instant::now(), Value::Null);
+fn wait(arguments: &Arguments, node: u64) -> Result<State, Failure> {
+    let (started, mut answered, mut shown) = (Instant::now(), Instant::now(), None);
     let (mut explained, mut shown_reasons) = (started, Vec::new());
     loop {
         match endpoint::cluster(&arguments.endpoint, &arguments.trust) {
             Ok(cluster) => {
                 answered = Instant::now();
-                let mut nodes = cluster["nodes"].as_array().into_iter().flatten();
-                let found = nodes.find(|it| it["id"] == node).unwrap_or(&Value::Null);
-                if let Some(state) =
-                    ["removed", "active"].into_iter().find(|it| found["state"] == *it)
-                {
-                    return Ok(state);
+                let found = cluster.nodes().iter().find(|it| it.id == node);
+                if let Some(state @ (State::Removed | State::Active)) = found.map(|it| &it.state) {
+                    return Ok(state.clone());
                 }
-                if found["replicas"] != shown && !arguments.json {
-                    shown = found["replicas"].clone();
-                    say(&format!("node {node} is draining; replicas left: {shown}"));
+                let replicas = found.map(|it| it.replicas);
+                if replicas != shown && !arguments.json {
+                    shown = replicas;
+                    say(&format!("node {node} is draining; replicas left: {}", json!(shown)));
                 }
             }
             // Tolerate errors for a while, because the drain may be moving the control group
@@ -137,7 +141,7 @@ fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
             }
         }
         if arguments.timeout.is_some_and(|it| started.elapsed().as_secs() >= it) {
-            return Ok("draining");
+            return Ok(State::Draining);
         }
         if explained.elapsed() >= REASON_INTERVAL && !arguments.json {
             let reasons = reasons(arguments, node);
@@ -152,9 +156,9 @@ fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
 
 /// Returns the reasons why the drain has not finished. A node of an earlier release reports none.
 fn reasons(arguments: &Arguments, node: u64) -> Vec<String> {
-    let health = endpoint::health(&arguments.endpoint, &arguments.trust).unwrap_or_default();
-    let drain = health["drains"].as_array().into_iter().flatten().find(|it| it["node"] == node);
-    drain.and_then(|it| serde_json::from_value(it["reasons"].clone()).ok()).unwrap_or_default()
+    let health = endpoint::health(&arguments.endpoint, &arguments.trust).ok();
+    let drain = health.and_then(|it| it.reply.drains.into_iter().find(|it| it.node == node));
+    drain.map(|it| it.reasons).unwrap_or_default()
 }
 
 /// Prints a line. Errors are ignored, because the reader may have closed the pipe.

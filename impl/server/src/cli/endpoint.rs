@@ -1,16 +1,21 @@
 //! Sends single HTTP requests to a node's API address, for the subcommands that talk to running
 //! nodes.
 
+use super::received::{Received, reason};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
 use hyper::{Method, Request};
 use ringleader_client::http;
+use ringleader_frontend::reply::partitions;
+use ringleader_frontend::reply::status::StatusDocument;
 use ringleader_platform::auth::credentials::Secret;
 use ringleader_platform::auth::signature;
 use ringleader_platform::clock::unix_ms;
 use ringleader_platform::config::tls::{self, host_of};
 use ringleader_platform::system::{self, too_slow};
+use ringleader_subsystems::health::reply::HealthReport;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::io;
 use std::net::ToSocketAddrs;
@@ -55,29 +60,29 @@ pub(super) struct Signer {
 }
 
 /// Fetches the status document of a node.
-pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
+pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Received<StatusDocument>> {
     match exchange(endpoint, (Method::GET, STATUS), TIMEOUT, trust, None)? {
-        (200, document) => Ok(document),
+        (200, document) => received(document),
         _ => Err(no_node()),
     }
 }
 
 /// Returns the status document of a node over plain HTTP, without blocking the thread.
-pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
+pub(super) async fn plain_status(endpoint: &str) -> io::Result<Received<StatusDocument>> {
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
     let request = build(authority, (Method::GET, STATUS, b""), None)?;
     let stream = system::connect(authority, TIMEOUT, None).await?;
     match within(2 * TIMEOUT, send(stream, request)).await? {
-        (200, document) => Ok(document),
+        (200, document) => received(document),
         _ => Err(no_node()),
     }
 }
 
 /// Fetches the nodes and partitions of the cluster to which a node belongs.
-pub(super) fn cluster(endpoint: &str, trust: &Trust) -> io::Result<Value> {
+pub(super) fn cluster(endpoint: &str, trust: &Trust) -> io::Result<Received<partitions::Document>> {
     match exchange(endpoint, (Method::GET, "/ringleader/cluster"), CONTROL_TIMEOUT, trust, None)? {
-        (200, document) => Ok(document),
-        (_, document) => Err(document["reason"].as_str().map_or_else(no_node, io::Error::other)),
+        (200, document) => received(document),
+        (_, document) => Err(reason(&document).map_or_else(no_node, io::Error::other)),
     }
 }
 
@@ -94,9 +99,14 @@ pub(super) fn survey(endpoint: &str, path: &str, trust: &Trust) -> io::Result<(u
 }
 
 /// Fetches the health report of the cluster to which a node belongs.
-pub(super) fn health(endpoint: &str, trust: &Trust) -> io::Result<Value> {
+pub(super) fn health(endpoint: &str, trust: &Trust) -> io::Result<Received<HealthReport>> {
     let (_, document) = survey(endpoint, "/ringleader/health", trust)?;
-    if document["problems"].is_array() { Ok(document) } else { Err(no_node()) }
+    received(document)
+}
+
+/// Parses a document that every node can send. A document of another shape is not from a node.
+fn received<T: DeserializeOwned>(document: Value) -> io::Result<Received<T>> {
+    Received::new(document).map_err(|_| no_node())
 }
 
 fn no_node() -> io::Error {

@@ -232,9 +232,7 @@ pub(super) async fn ask(config: &Config, seeds: &[String]) -> Result<Joined, Fai
 
 /// Treats `seed` as an API address, and asks the node there for its peer address.
 pub(super) fn peer_address(seed: String) -> LocalBoxFuture<Option<String>> {
-    Box::pin(async move {
-        endpoint::plain_status(&seed).await.ok()?["peer_address"].as_str().map(str::to_owned)
-    })
+    Box::pin(async move { endpoint::plain_status(&seed).await.ok()?.reply.node?.peer_address })
 }
 
 /// Returns the ids and addresses of the other nodes: those in `registered` and those that the

@@ -1,9 +1,9 @@
 //! The access key with which a subcommand signs an administrative request.
 
 use super::endpoint::Signer;
+use ringleader_frontend::reply::status::StatusDocument;
 use ringleader_platform::auth::credentials::{Credentials, Secret};
 use ringleader_platform::exit::Failure;
-use serde_json::Value;
 use std::env;
 use std::path::PathBuf;
 
@@ -21,9 +21,9 @@ pub(super) struct Key {
 impl Key {
     /// Returns a signer if the node's `status` says that it requires signatures. Otherwise no key
     /// is read.
-    pub(super) fn signer_for(&self, status: &Value) -> Result<Option<Signer>, Failure> {
-        let region = status["region"].as_str().unwrap_or_default();
-        (status["signatures"] == true).then(|| signer(self, region)).transpose()
+    pub(super) fn signer_for(&self, status: &StatusDocument) -> Result<Option<Signer>, Failure> {
+        let node = status.node.as_ref().filter(|it| it.signatures);
+        node.map(|it| signer(self, &it.region)).transpose()
     }
 }
 

@@ -5,9 +5,13 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
+use super::received::{Received, overlay, reason};
 use hyper::Method;
+use ringleader_frontend::reply::members::Document;
+use ringleader_frontend::reply::status::ReplicaRole;
 use ringleader_platform::exit::Failure;
-use serde_json::{Value, json};
+use ringleader_platform::reply::Outcome;
+use serde_json::json;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -72,13 +76,13 @@ struct Change<'a> {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let id = arguments.add.or(arguments.remove).expect("clap demands one of them");
-    let statuses: Vec<Value> = (arguments.endpoint.iter())
+    let statuses: Vec<_> = (arguments.endpoint.iter())
         .filter_map(|it| endpoint::status(it, &arguments.trust).ok())
         .collect();
-    let groups = statuses.iter().map(|it| 1 + it["groups"].as_array().map_or(0, Vec::len)).max();
+    let groups = statuses.iter().map(|it| 1 + it.groups.len()).max();
     let groups = groups.unwrap_or(1);
-    let wants_key = statuses.iter().find(|it| it["signatures"] == true);
-    let signer = arguments.key.signer_for(wants_key.unwrap_or(&Value::Null))?;
+    let wants_key = statuses.iter().find(|it| it.node.as_ref().is_some_and(|it| it.signatures));
+    let signer = wants_key.map_or(Ok(None), |it| arguments.key.signer_for(it))?;
     let change = Change { arguments, is_add: arguments.add.is_some(), id, signer };
     let answers: Vec<_> = thread::scope(|scope| {
         let change = &change;
@@ -106,7 +110,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 impl Change<'_> {
     /// Requests the change from one group's leader, retries temporary refusals, and returns the
     /// leader's answer.
-    fn ask(&self, group: usize) -> Result<Value, Failure> {
+    fn ask(&self, group: usize) -> Result<Received<Document>, Failure> {
         let verb = if self.is_add { "add" } else { "remove" };
         let path = format!("/ringleader/members?{verb}={}&group={group}", self.id);
         let deadline = Instant::now() + RETRY_FOR;
@@ -115,25 +119,30 @@ impl Change<'_> {
                 Err(silence @ Failure::NoAnswer(_)) => self.seen_done(group).ok_or(silence),
                 answer => answer,
             }?;
-            if answer["retry"] != true || Instant::now() >= deadline {
+            if !answer.retry || Instant::now() >= deadline {
                 return Ok(answer);
             }
             thread::sleep(RETRY_DELAY);
         }
     }
 
-    fn ask_leader(&self, path: &str) -> Result<Value, Failure> {
+    fn ask_leader(&self, path: &str) -> Result<Received<Document>, Failure> {
         let Arguments { endpoint: endpoints, trust, .. } = self.arguments;
         let (mut silent, mut forbidden) = (Vec::new(), None);
         for at in endpoints {
             match endpoint::exchange(at, (Method::POST, path), TIMEOUT, trust, self.signer.as_ref())
             {
-                Ok((403, answer)) => forbidden = answer["reason"].as_str().map(str::to_owned),
-                Ok((_, answer)) if answer["outcome"] != "not leader" => return Ok(answer),
-                Ok((_, answer)) => silent.push(match answer["leader"].as_u64() {
-                    Some(leader) => format!("{at} does not lead (node {leader} does)"),
-                    None => format!("{at} does not lead"),
-                }),
+                Ok((403, answer)) => forbidden = reason(&answer),
+                Ok((_, answer)) => {
+                    let answer = Received::<Document>::new(answer)?;
+                    if answer.outcome != Outcome::NotLeader {
+                        return Ok(answer);
+                    }
+                    silent.push(match answer.leader {
+                        Some(leader) => format!("{at} does not lead (node {leader} does)"),
+                        None => format!("{at} does not lead"),
+                    });
+                }
                 Err(error) => silent.push(format!("{at}: {error}")),
             }
         }
@@ -147,12 +156,14 @@ impl Change<'_> {
 
     /// Returns a "done" answer if a follower at one of the endpoints shows that the change is
     /// committed. This covers a group whose leader is on another machine.
-    fn seen_done(&self, group: usize) -> Option<Value> {
+    fn seen_done(&self, group: usize) -> Option<Received<Document>> {
         self.arguments.endpoint.iter().find_map(|at| {
             let status = endpoint::status(at, &self.arguments.trust).ok()?;
-            let status = group.checked_sub(1).map_or(&status, |other| &status["groups"][other]);
-            let leader = status["leader"].as_u64().filter(|_| status["role"] == "follower")?;
-            let is_member = status["members"].as_array()?.contains(&self.id.into());
+            let status = group
+                .checked_sub(1)
+                .map_or(Some(&status.reply), |other| status.groups.get(other))?;
+            let leader = status.leader.filter(|_| status.role == Some(ReplicaRole::Follower))?;
+            let is_member = status.members.as_ref()?.contains(&self.id);
             // A follower does not know about learners, so it cannot tell whether an add is in
             // progress.
             let reason = if self.is_add {
@@ -160,39 +171,49 @@ impl Change<'_> {
             } else {
                 format!("not a member; to cancel an add, ask the leader, node {leader}")
             };
-            (is_member == self.is_add && status["commit"] == status["last"]).then(
-                || json!({"version": 1, "outcome": "done", "reason": reason, "leader": leader}),
-            )
+            (is_member == self.is_add && status.commit == status.last).then(|| {
+                let mut reply = Document::new(Outcome::Done, Some(reason));
+                reply.leader = Some(leader);
+                Received { json: json!(reply), reply }
+            })
         })
     }
 
-    fn report(&self, mut answer: Value) -> Result<(), Failure> {
+    fn report(&self, answer: Received<Document>) -> Result<(), Failure> {
+        let Received { reply: mut answer, mut json } = answer;
         // A refusal lists the members only if it comes from a leader that has evaluated the change.
-        let is_member = answer["members"].as_array().map(|all| all.contains(&self.id.into()));
-        let is_so_already = answer["outcome"] == "refused"
-            && answer["retry"] != true
-            && is_member == Some(self.is_add);
+        let is_member = answer.members.as_ref().map(|all| all.contains(&self.id));
+        let is_so_already =
+            answer.outcome == Outcome::Refused && !answer.retry && is_member == Some(self.is_add);
         if is_so_already {
-            answer["outcome"] = "done".into();
-            answer["reason"] = if self.is_add { "already a member" } else { "not a member" }.into();
+            answer.outcome = Outcome::Done;
+            answer.reason =
+                Some(if self.is_add { "already a member" } else { "not a member" }.into());
+            overlay(&mut json, &answer);
         }
-        let reason = answer["reason"].as_str().unwrap_or("unknown");
+        let reason = answer.reason.as_deref().unwrap_or("unknown");
         if self.arguments.json {
-            println!("{answer}");
-        } else if answer["outcome"] == "done" {
+            println!("{json}");
+        } else if answer.outcome == Outcome::Done {
             println!(
                 "done{}",
-                answer["reason"].as_str().map(|it| format!(": {it}")).unwrap_or_default()
+                answer.reason.as_ref().map(|it| format!(": {it}")).unwrap_or_default()
             );
         }
-        match answer["outcome"].as_str().unwrap_or("unknown") {
-            "done" => Ok(()),
-            "begun" => Err(Failure::NoAnswer(
+        match &answer.outcome {
+            Outcome::Done => Ok(()),
+            Outcome::Begun => Err(Failure::NoAnswer(
                 "begun: the learner is catching up; run this again to wait for it".to_owned(),
             )),
-            "refused" if answer["retry"] == true => Err(Failure::NoAnswer(reason.to_owned())),
-            "refused" | "not understood" => Err(Failure::Configuration(reason.to_owned())),
-            other => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
+            Outcome::Refused if answer.retry => Err(Failure::NoAnswer(reason.to_owned())),
+            Outcome::Refused | Outcome::NotUnderstood => {
+                Err(Failure::Configuration(reason.to_owned()))
+            }
+            other @ (Outcome::Planned
+            | Outcome::NotNeeded
+            | Outcome::NotLeader
+            | Outcome::Unknown
+            | Outcome::Other(_)) => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
         }
     }
 }

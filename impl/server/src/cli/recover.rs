@@ -2,12 +2,14 @@
 
 use super::endpoint::{self, Signer, Trust};
 use super::key::Key;
+use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_cluster::recovery::{Plan, Progress, Stage};
 use ringleader_core::host::GroupId;
+use ringleader_frontend::reply::recover::Planned;
 use ringleader_platform::config::Flags;
 use ringleader_platform::exit::Failure;
-use serde::de::DeserializeOwned;
+use ringleader_platform::reply::Outcome;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -99,7 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let status = endpoint::status(&arguments.endpoint, &arguments.trust)
         .map_err(|it| silent(arguments, &it))?;
     let session = Session { arguments, signer: arguments.key.signer_for(&status)? };
-    let plan: Plan = parsed(session.post(false)?["plan"].take())?;
+    let plan = session.post(false)?.plan;
     let (outcome, progress) = session.carry_out(&plan)?;
     if arguments.json {
         let document =
@@ -110,20 +112,20 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 impl Session<'_> {
-    fn carry_out(&self, plan: &Plan) -> Result<(&'static str, Progress), Failure> {
+    fn carry_out(&self, plan: &Plan) -> Result<(Outcome, Progress), Failure> {
         if plan.is_needed() {
             self.say(&describe(plan));
             if self.arguments.dry_run {
-                return Ok(("planned", Progress::default()));
+                return Ok((Outcome::Planned, Progress::default()));
             }
             plan.check(self.arguments.create_empty).map_err(Failure::Configuration)?;
             self.confirm()?;
-            if self.post(true)?["outcome"] == "begun" {
-                return Ok(("done", self.wait()?));
+            if self.post(true)?.outcome == Outcome::Begun {
+                return Ok((Outcome::Done, self.wait()?));
             }
         }
         self.say("Every group has its majority, so there is nothing to recover.");
-        Ok(("not needed", Progress::default()))
+        Ok((Outcome::NotNeeded, Progress::default()))
     }
 
     fn confirm(&self) -> Result<(), Failure> {
@@ -149,7 +151,7 @@ impl Session<'_> {
         let mut shown = Progress::default();
         loop {
             let progress: Progress =
-                parsed(self.ask(Method::GET, ROUTE).map_err(|it| unfinished(&it.to_string()))?)?;
+                parsed(&self.ask(Method::GET, ROUTE).map_err(|it| unfinished(&it.to_string()))?)?;
             progress.notes.difference(&shown.notes).for_each(|it| self.say(it));
             match progress.state {
                 Stage::None => return Err(unfinished("the node has restarted")),
@@ -171,11 +173,11 @@ impl Session<'_> {
         }
     }
 
-    fn post(&self, is_confirmed: bool) -> Result<Value, Failure> {
+    fn post(&self, is_confirmed: bool) -> Result<Planned, Failure> {
         let mut query: Vec<_> = self.arguments.lost.iter().map(|it| format!("lost={it}")).collect();
         query.extend(self.arguments.create_empty.then(|| "create_empty".to_owned()));
         query.extend(is_confirmed.then(|| "confirm".to_owned()));
-        self.ask(Method::POST, &format!("{ROUTE}?{}", query.join("&")))
+        parsed(&self.ask(Method::POST, &format!("{ROUTE}?{}", query.join("&")))?)
     }
 
     fn ask(&self, method: Method, path: &str) -> Result<Value, Failure> {
@@ -185,9 +187,9 @@ impl Session<'_> {
         if code == 200 {
             return Ok(answer);
         }
-        let reason =
-            answer["reason"].as_str().unwrap_or("the node runs a release without `recover`");
-        Err(Failure::Configuration(reason.to_owned()))
+        let reason = reason(&answer)
+            .unwrap_or_else(|| "the node runs a release without `recover`".to_owned());
+        Err(Failure::Configuration(reason))
     }
 
     /// Prints a line of text, to standard error if `--json` is set. Errors are ignored, because the
@@ -203,11 +205,6 @@ impl Session<'_> {
 
 fn silent(arguments: &Arguments, error: &io::Error) -> Failure {
     Failure::NoAnswer(format!("{}: {error}", arguments.endpoint))
-}
-
-fn parsed<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
-    serde_json::from_value(document)
-        .map_err(|error| Failure::NoAnswer(format!("the node's answer: {error}")))
 }
 
 fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

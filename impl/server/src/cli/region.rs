@@ -2,11 +2,14 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::{Received, reason};
 use super::status::{REGIONS, region_lines, regions};
 use hyper::Method;
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::process::print;
-use serde_json::Value;
+use ringleader_subsystems::global::reply::{RegionLag, RegionReport};
+use ringleader_subsystems::health::reply::{HealthReport, Liveness};
+use serde_json::json;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -75,13 +78,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         (arguments.action == Action::Evacuate).then(|| await_delivery(&at, &mut report, arguments));
     let mut lines = region_lines(&report);
     if let Some(delivery) = &delivery {
-        report["delivered"] = delivery.is_ok().into();
+        report.json["delivered"] = delivery.is_ok().into();
         lines.push(match delivery {
             Ok(()) => "\nthe other regions have all its writes to global tables".to_owned(),
             Err(cause) => format!("\nwrites may be undelivered: {cause}"),
         });
     }
-    print(&if arguments.json { report.to_string() } else { lines.join("\n") });
+    print(&if arguments.json { report.json.to_string() } else { lines.join("\n") });
     Ok(if matches!(delivery, Some(Err(_))) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
@@ -90,53 +93,57 @@ fn silent(at: &str, error: &io::Error) -> Failure {
 }
 
 /// Finds a node in the requested region, and returns its endpoint and its replication report.
-fn find(arguments: &Arguments) -> Result<(String, Value), Failure> {
+fn find(arguments: &Arguments) -> Result<(String, Received<RegionReport>), Failure> {
     let Arguments { endpoint: at, trust, .. } = arguments;
     // Request the status first. Its timeout is short, so the call fails quickly if the node hangs.
     let ask = |at| endpoint::status(at, trust).and_then(|_| regions(at, trust));
     let report = ask(at).map_err(|it| silent(at, &it))?;
-    let Some(name) = arguments.name.as_deref().filter(|&it| report["region"] != it) else {
+    let Some(name) = arguments.name.as_deref().filter(|&it| report.region != it) else {
         return Ok((at.clone(), report));
     };
     let known: Vec<_> =
-        report["region"].as_str().into_iter().chain(others(&report).map(|it| it.0)).collect();
+        [&report.region].into_iter().chain(report.regions.keys()).map(String::as_str).collect();
     let mut failure = Failure::Configuration(format!(
         "{at} has no address for the region {name}; it knows {}",
         known.join(", ")
     ));
-    let urls = report["regions"][name]["endpoints"].as_array().into_iter().flatten();
-    for url in urls.filter_map(Value::as_str) {
+    for url in report.regions.get(name).into_iter().flat_map(|it| &it.endpoints) {
         failure = match ask(url) {
-            Ok(found) if found["region"] == name => return Ok((url.to_owned(), found)),
-            Ok(found) => {
-                Failure::Configuration(format!("{url} is in {}, not in {name}", found["region"]))
-            }
+            Ok(found) if found.region == name => return Ok((url.clone(), found)),
+            Ok(found) => Failure::Configuration(format!(
+                "{url} is in {}, not in {name}",
+                json!(found.region)
+            )),
             Err(error) => silent(&format!("no node of {name} answers; {url}"), &error),
         };
     }
     Err(failure)
 }
 
-fn others(report: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    report["regions"].as_object().into_iter().flatten().map(|(name, it)| (name.as_str(), it))
-}
-
-fn switch(at: &str, action: &str, arguments: &Arguments) -> Result<Value, Failure> {
+fn switch(
+    at: &str,
+    action: &str,
+    arguments: &Arguments,
+) -> Result<Received<RegionReport>, Failure> {
     let (trust, path) = (&arguments.trust, format!("{REGIONS}?action={action}"));
     let status = endpoint::status(at, trust).map_err(|it| silent(at, &it))?;
     let signer = arguments.key.signer_for(&status)?;
     let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
     let (code, document) = answer.map_err(|it| silent(at, &it))?;
-    let reason = format!("{at}: {}", document["reason"].as_str().unwrap_or("unknown"));
+    let reason = format!("{at}: {}", reason(&document).as_deref().unwrap_or("unknown"));
     match code {
-        200 => Ok(document),
+        200 => Received::new(document),
         400..500 => Err(Failure::Configuration(reason)),
         _ => Err(Failure::NoAnswer(reason)),
     }
 }
 
 /// Waits until the backlog stays empty, and keeps `report` up to date.
-fn await_delivery(at: &str, report: &mut Value, arguments: &Arguments) -> Result<(), String> {
+fn await_delivery(
+    at: &str,
+    report: &mut Received<RegionReport>,
+    arguments: &Arguments,
+) -> Result<(), String> {
     let (started, mut empty_since) = (Instant::now(), None);
     loop {
         let health = endpoint::health(at, &arguments.trust).and_then(|health| {
@@ -146,12 +153,12 @@ fn await_delivery(at: &str, report: &mut Value, arguments: &Arguments) -> Result
         let checked =
             health.map_err(|it| format!("{at}: {it}")).and_then(|it| check_delivered(report, &it));
         match checked {
-            _ if report["evacuated"] == false => return Err("the region was restored".to_owned()),
+            _ if !report.evacuated => return Err("the region was restored".to_owned()),
             Ok(()) if empty_since.get_or_insert_with(Instant::now).elapsed() >= QUIET => {
                 return Ok(());
             }
             Ok(()) => {}
-            Err(cause) if report["cut"] == true => {
+            Err(cause) if report.cut => {
                 return Err(format!("{cause}, and the region is cut off"));
             }
             Err(cause) if started.elapsed().as_secs() >= arguments.timeout => return Err(cause),
@@ -163,15 +170,14 @@ fn await_delivery(at: &str, report: &mut Value, arguments: &Arguments) -> Result
 
 /// Checks that the other regions have received all writes. Only leaders report a backlog, so every
 /// group must have a leader, and every live node must have answered.
-fn check_delivered(report: &Value, health: &Value) -> Result<(), String> {
-    let is_behind = |it: &Value| it["backlog_bytes"] != 0 || it["seeding"] != 0;
-    let nodes = health["nodes"].as_array().into_iter().flatten();
-    let down = nodes.filter(|it| it["health"] != "live").count() as u64;
-    if let Some((name, _)) = others(report).find(|it| is_behind(it.1)) {
+fn check_delivered(report: &RegionReport, health: &HealthReport) -> Result<(), String> {
+    let is_behind = |it: &RegionLag| it.backlog_bytes != Some(0) || it.seeding != Some(0);
+    let down = health.nodes.iter().filter(|it| it.health != Liveness::Live).count();
+    if let Some((name, _)) = report.regions.iter().find(|it| is_behind(it.1)) {
         Err(format!("{name} is behind"))
-    } else if health["groups"]["without_leader"] != 0 {
+    } else if health.groups.without_leader != Some(0) {
         Err("a group has no leader".to_owned())
-    } else if report["silent_nodes"].as_u64() > Some(down) {
+    } else if report.silent_nodes > down {
         Err("a node does not report its backlog".to_owned())
     } else {
         Ok(())

@@ -2,8 +2,9 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::parsed;
 use ringleader_platform::exit::Failure;
-use serde_json::Value;
+use ringleader_subsystems::health::reply::SafeToStop;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::thread;
@@ -54,12 +55,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         }
         thread::sleep(POLL_INTERVAL);
     };
-    let (Some(is_safe), Some(reasons)) = (answer["safe"].as_bool(), answer["reasons"].as_array())
-    else {
+    let Ok(SafeToStop { node, safe: is_safe, reasons }) = parsed(&answer) else {
         return Err(Failure::NoAnswer(format!("{at}: this is no ringleader node")));
     };
-    let reasons: Vec<&str> = reasons.iter().filter_map(Value::as_str).collect();
-    let text = match answer["node"].as_u64() {
+    let text = match node {
         _ if (400..500).contains(&code) => return Err(Failure::Configuration(reasons.join("; "))),
         _ if arguments.json => answer.to_string(),
         None => "this router holds no data and is safe to stop".to_owned(),

@@ -2,11 +2,12 @@
 
 use super::endpoint::{self, Trust};
 use super::key::Key;
+use super::received::{parsed, reason};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use ringleader_cluster::settings::reply::SettingsReport;
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::process::print;
-use serde_json::Value;
 use std::io;
 use std::time::Duration;
 
@@ -51,51 +52,51 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let answer = if set.is_empty() {
         endpoint::exchange(at, (Method::GET, ROUTE), TIMEOUT, trust, None)
     } else {
-        let signer = arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?)?;
+        let signer =
+            arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?;
         let changes: Vec<_> =
             set.iter().map(|it| utf8_percent_encode(it, ESCAPED).to_string()).collect();
         let path = format!("{ROUTE}?{}", changes.join("&"));
         endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref())
     };
     let (code, document) = answer.map_err(silent)?;
-    let reason = document["reason"].as_str().unwrap_or("unknown").to_owned();
+    let reason = reason(&document).unwrap_or_else(|| "unknown".to_owned());
     match code {
         200 if arguments.json => print(&document.to_string()),
-        200 => show(&document),
+        200 => show(&parsed(&document)?),
         400..500 => return Err(Failure::Configuration(reason)),
         _ => return Err(Failure::NoAnswer(reason)),
     }
     Ok(())
 }
 
-fn show(document: &Value) {
-    if document["generation"] == 0 {
+fn show(report: &SettingsReport) {
+    if report.generation == 0 {
         return print("the cluster has not recorded its settings yet");
     }
-    print(&format!("signatures = {}", document["signatures"]));
-    print(&format!("encryption = {}", document["encryption"] == true));
-    if let Some(key) = document["master_key"].as_str() {
+    print(&format!("signatures = {}", report.signatures));
+    print(&format!("encryption = {}", report.encryption));
+    if let Some(key) = &report.master_key {
         print(&format!("the cluster's master key is {key}"));
     }
-    for (name, value) in document["settings"].as_object().into_iter().flatten() {
+    for (name, value) in &report.settings {
         print(&format!("{name} = {value}"));
     }
-    for node in document["nodes"].as_array().into_iter().flatten() {
-        let id = &node["id"];
-        let Some(names) = node["needs_restart_for"].as_array() else {
+    for node in &report.nodes {
+        let id = node.id;
+        let Some(names) = &node.needs_restart_for else {
             print(&format!("node {id} does not report its settings"));
             continue;
         };
-        let names: Vec<_> = names.iter().filter_map(Value::as_str).collect();
         if !names.is_empty() {
             print(&format!("node {id} needs a restart for {}", names.join(", ")));
         }
-        if let Some(key) = node["master_keys"][0].as_str() {
+        if let Some(key) = node.master_keys.iter().flatten().next() {
             print(&format!("node {id} is encrypted with the master key {key}"));
         }
-        if node["credentials"] == true && document["signatures"] == false {
+        if node.credentials == Some(true) && !report.signatures {
             print(&format!("node {id} checks signatures until it restarts without credentials"));
-        } else if node["credentials"] != document["signatures"] {
+        } else if node.credentials != Some(report.signatures) {
             print(&format!("node {id} refuses all requests, because it has no credentials"));
         }
     }

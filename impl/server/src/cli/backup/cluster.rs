@@ -1,13 +1,17 @@
 //! The client for a node's backup routes.
 
-use super::output::{Output, text};
+use super::job::{Job, failed};
+use super::output::{Output, shown};
 use crate::cli::endpoint::{self, Signer, Trust};
 use crate::cli::key::Key;
+use crate::cli::received::{parsed, reason};
 use crate::cli::simulated::console;
 use crate::cli::status;
 use hyper::Method;
 use ringleader_platform::exit::Failure;
-use serde_json::{Value, json};
+use ringleader_subsystems::backup::reply::{BackupReport, JobState};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::cell::OnceCell;
 use std::io;
 use std::time::Duration;
@@ -46,7 +50,7 @@ impl Address {
         }
         let status =
             endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
-        let id = status["cluster"].as_str().map(str::to_owned);
+        let id = status.node.as_ref().and_then(|it| it.cluster.clone());
         let signer = self.key.signer_for(&status)?;
         Ok(Cluster { id, address: self, signer, has_regions: OnceCell::new(), output })
     }
@@ -60,21 +64,12 @@ pub(super) struct Cluster<'a> {
     pub(super) output: &'a Output,
 }
 
-/// Returns a failed job, as a placeholder for a job that did not start.
-pub(super) fn failed(error: &str) -> Value {
-    json!({ "state": "failed", "error": error })
-}
-
-pub(super) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
-}
-
 impl Cluster<'_> {
     /// Returns whether the cluster is connected to other regions.
     pub(super) fn has_regions(&self) -> bool {
         *self.has_regions.get_or_init(|| {
             let report = status::regions(&self.address.endpoint, &self.address.trust);
-            report.is_ok_and(|it| it["regions"] != json!({}))
+            report.is_ok_and(|it| !it.regions.is_empty())
         })
     }
 
@@ -82,7 +77,7 @@ impl Cluster<'_> {
         let (Address { endpoint: at, trust, .. }, path) =
             (self.address, format!("{ROUTES}{route}"));
         match endpoint::exchange(at, (method, &path), TIMEOUT, trust, self.signer.as_ref()) {
-            Ok((403, refusal)) => Err(Failure::Configuration(text(&refusal["reason"]))),
+            Ok((403, refusal)) => Err(Failure::Configuration(shown(reason(&refusal)))),
             Err(error) if error.kind() == io::ErrorKind::Other => {
                 let cause = "the node gave no answer; it has stopped, or runs an earlier release";
                 Err(self.address.silent(&io::Error::other(cause)))
@@ -91,37 +86,54 @@ impl Cluster<'_> {
         }
     }
 
-    /// Sends a request, and retries while the node answers that it is temporarily unavailable. A
-    /// refusal is returned as a failed job.
-    pub(super) async fn ask(&self, method: Method, route: &str) -> Result<Value, Failure> {
+    /// Sends a request that starts or advances a job, and whose reply has the type `T`. A refusal is
+    /// returned as a failed job.
+    pub(super) async fn post<T: DeserializeOwned + Into<Job>>(
+        &self,
+        route: &str,
+    ) -> Result<Job, Failure> {
+        Ok(match self.ask(Method::POST, route).await? {
+            Ok(json) => {
+                let job = parsed::<T>(&json)?.into();
+                Job { json, ..job }
+            }
+            Err(reason) => failed(&reason),
+        })
+    }
+
+    /// Sends a request, and retries while the node answers that it is temporarily unavailable. The
+    /// inner error is the reason of a refusal.
+    async fn ask(&self, method: Method, route: &str) -> Result<Result<Value, String>, Failure> {
         let begun = Instant::now();
         loop {
             let (status, document) = match console() {
                 Some(console) => console.ask(method.as_str(), &format!("{ROUTES}{route}")).await,
                 None => self.send(method.clone(), route)?,
             };
-            let reason = text(&document["reason"]);
+            let reason = shown(reason(&document));
             match status {
-                200 => return Ok(document),
+                200 => return Ok(Ok(document)),
                 503 if begun.elapsed() > UNAVAILABLE_MAX => return Err(Failure::NoAnswer(reason)),
                 503 => self.output.progress(&format!("waiting: {reason}")),
-                _ => return Ok(failed(&reason)),
+                _ => return Ok(Err(reason)),
             }
             sleep(INTERVAL).await;
         }
     }
 
     /// Polls one of the backup coordinator's jobs until it ends, and prints its progress.
-    pub(super) async fn follow(&self, table: &str, mut job: Value) -> Result<Value, Failure> {
-        while job["state"] == "running" {
+    pub(super) async fn follow(&self, table: &str, mut job: Job) -> Result<Job, Failure> {
+        while job.state == JobState::Running {
             sleep(INTERVAL).await;
-            let report = self.ask(Method::GET, "").await?;
-            let Some(now) = list(&report["jobs"]).iter().find(|it| it["id"] == job["id"]) else {
+            let report: BackupReport = match self.ask(Method::GET, "").await? {
+                Ok(document) => parsed(&document)?,
+                Err(_) => BackupReport::default(),
+            };
+            let Some(now) = report.jobs.into_iter().find(|it| Some(&it.id) == job.id.as_ref())
+            else {
                 return Ok(failed("the cluster no longer reports its job"));
             };
-            for member in ["state", "percent", "items", "bytes", "error"] {
-                job[member] = now[member].clone();
-            }
+            job.advance(now.progress);
             self.output.job(table, &job);
         }
         Ok(job)

@@ -1,10 +1,11 @@
 //! `ringleader backup create`.
 
 use super::cluster::Address;
-use super::output::{Output, text, warn};
+use super::output::{Output, shown, warn};
 use super::sources::label;
-use hyper::Method;
 use ringleader_platform::exit::Failure;
+use ringleader_platform::reply;
+use ringleader_subsystems::backup::reply::{BackupStarted, JobState, KvBackupStep};
 
 pub(super) const DEGRADED: &str =
     "the backup is degraded: it lacks any write or deletion that only absent nodes held";
@@ -35,25 +36,28 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
     let Arguments { table, kv, name, address } = arguments;
     let (cluster, label) = (address.connect(output)?, label(*kv, table));
     let route = format!("{}/create?table={table}&name={name}", if *kv { "/kv" } else { "" });
-    let mut job = cluster.ask(Method::POST, &route).await?;
-    if job["state"] == "failed" {
-        return Err(Failure::Configuration(text(&job["error"])));
+    let mut job = if *kv {
+        cluster.post::<KvBackupStep>(&route).await?
+    } else {
+        cluster.post::<BackupStarted>(&route).await?
+    };
+    if job.state == JobState::Failed {
+        return Err(Failure::Configuration(shown(job.error)));
     }
-    while let Some(cursor) = job["cursor"].as_str() {
+    while let Some(cursor) = &job.cursor {
         output.job(&label, &job);
-        job = cluster.ask(Method::POST, &format!("{route}&cursor={cursor}")).await?;
+        job = cluster.post::<KvBackupStep>(&format!("{route}&cursor={cursor}")).await?;
     }
     job = cluster.follow(&label, job).await?;
-    if job["degraded"] == true {
+    if job.degraded {
         warn(DEGRADED);
     }
-    let is_done = job["state"] == "done";
+    let is_done = job.state == JobState::Done;
     output.line(&if is_done {
-        format!("{label}: backup {} has {} items", text(&job["id"]), job["items"])
+        format!("{label}: backup {} has {} items", shown(job.id), shown(job.items))
     } else {
-        format!("{label}: failed: {}", text(&job["error"]))
+        format!("{label}: failed: {}", shown(job.error))
     });
-    job["version"] = 1.into();
-    output.document(&job);
+    output.document(&reply::document(&job.json));
     Ok(is_done)
 }

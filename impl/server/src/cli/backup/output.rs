@@ -1,9 +1,11 @@
 //! Prints results to standard output, as text or JSON, and progress to standard error.
 
+use super::job::Job;
 use crate::cli::simulated::console;
 use ringleader_platform::system::process;
 use serde_json::Value;
 use std::cell::Cell;
+use std::fmt::Display;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -29,6 +31,11 @@ pub(super) fn printable(text: &str) -> String {
 pub(super) fn text(value: &Value) -> String {
     let absent = value.is_null().then_some("-");
     value.as_str().or(absent).map_or_else(|| value.to_string(), printable)
+}
+
+/// Formats a member of a reply for display. A missing member is shown as `-`.
+pub(super) fn shown(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |it| printable(&it.to_string()))
 }
 
 pub(super) fn warn(line: &str) {
@@ -60,13 +67,25 @@ impl Output {
     /// Prints a table with a row for each object and a column for each of `members`. If there are
     /// no objects, prints the line `empty` instead.
     pub(super) fn table(&self, objects: &[Value], members: &[&str], empty: &str) {
-        if objects.is_empty() {
+        let cells = |row: &Value| members.iter().map(|it| text(&row[it])).collect();
+        self.rows(objects.iter().map(cells), members, empty);
+    }
+
+    /// Prints a table whose rows have a printable cell for each heading. If there are no rows, prints
+    /// the line `empty` instead.
+    pub(super) fn rows(
+        &self,
+        rows: impl Iterator<Item = Vec<String>>,
+        headings: &[&str],
+        empty: &str,
+    ) {
+        let head = headings.iter().map(|it| it.to_uppercase()).collect();
+        let rows: Vec<Vec<_>> = [head].into_iter().chain(rows).collect();
+        if rows.len() == 1 {
             return self.line(empty);
         }
-        let mut rows: Vec<Vec<_>> = vec![members.iter().map(|it| it.to_uppercase()).collect()];
-        rows.extend(objects.iter().map(|row| members.iter().map(|it| text(&row[it])).collect()));
         let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-        let widths: Vec<_> = (0..members.len()).map(width).collect();
+        let widths: Vec<_> = (0..headings.len()).map(width).collect();
         for row in &rows {
             let cells = row
                 .iter()
@@ -84,8 +103,8 @@ impl Output {
         }
     }
 
-    pub(super) fn job(&self, table: &str, job: &Value) {
-        let error = job["error"].as_str().map(|it| format!("; {it}")).unwrap_or_default();
-        self.progress(&format!("{table}: {}%, {} items{error}", job["percent"], job["items"]));
+    pub(super) fn job(&self, table: &str, job: &Job) {
+        let error = job.error.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
+        self.progress(&format!("{table}: {}%, {} items{error}", job.percent, shown(job.items)));
     }
 }

@@ -1,13 +1,13 @@
 //! `ringleader backup restore`: chooses a source (a backup or a point-in-time series) for each
 //! table, asks the cluster to load it, and reports progress.
 
-use super::cluster::{Address, Cluster, failed};
+use super::cluster::{Address, Cluster};
 use super::create::DEGRADED;
-use super::output::{Output, text, warn};
+use super::job::{Job, failed};
+use super::output::{Output, printable, shown, warn};
 use super::sources::{Sources, label, unusable};
 use chrono::DateTime;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use hyper::Method;
 use ringleader_archive::audit::{Audit, Counts};
 use ringleader_archive::inventory::Source;
 use ringleader_archive::selection::{note_text, refusal_text};
@@ -16,7 +16,11 @@ use ringleader_core::backup::common_time::NAMED_MAX;
 use ringleader_core::backup::restore::{Note, Plan, Selection, Time, Wanted};
 use ringleader_item::TableId;
 use ringleader_platform::exit::Failure;
-use serde_json::{Value, json};
+use ringleader_subsystems::backup::reply::{
+    JobState, KvRestoreStep, RestoreSource, RestoreStarted,
+};
+use serde::Serialize;
+use serde_json::json;
 use std::collections::BTreeSet;
 
 /// The number of tables that are restored concurrently. It matches the number that the backup
@@ -86,6 +90,48 @@ struct Restore<'a> {
     plan: Plan<'a, TableId>,
 }
 
+/// The result for one table, as `--json` prints it.
+#[derive(Serialize)]
+struct Row {
+    table: String,
+    kv: bool,
+    state: JobState,
+    source: Option<RestoreSource>,
+    items: Option<u64>,
+    earlier: Option<bool>,
+    error: Option<String>,
+    note: Option<String>,
+    /// Whether the table was restored to another time than the other tables, which may split
+    /// transactions between them.
+    may_split: bool,
+    /// The other regions of the table, if the archive lists them.
+    replicas: Option<Vec<String>>,
+}
+
+impl Row {
+    fn new((kv, table): (bool, &str), job: Job) -> Self {
+        let Job { state, source, items, earlier, error, note, .. } = job;
+        let table = table.to_owned();
+        Self {
+            table,
+            kv,
+            state,
+            source,
+            items,
+            earlier,
+            error,
+            note,
+            may_split: false,
+            replicas: None,
+        }
+    }
+}
+
+/// Returns the table, the id and the time of a restore's source, formatted for display.
+fn source_texts(source: Option<&RestoreSource>) -> [String; 3] {
+    [source.map(|it| &it.table), source.map(|it| &it.id), source.map(|it| &it.time)].map(shown)
+}
+
 pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
     let sources = &arguments.sources;
     let (archive, all) = sources.read().await?;
@@ -128,15 +174,16 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
             stream::iter(tables.iter().filter(|it| it.0 == is_kv)).map(|it| restore.table(*it));
         rows.extend(work.buffer_unordered(at_once).try_collect::<Vec<_>>().await?);
     }
-    rows.sort_by_key(|it| (it["kv"] == true, text(&it["table"])));
-    let count = |state: &str| rows.iter().filter(|it| it["state"] == state).count();
+    rows.sort_by_key(|it| (it.kv, printable(&it.table)));
+    let count = |state: JobState| rows.iter().filter(|it| it.state == state).count();
     output.line(&format!(
         "{} restored, {} skipped, {} failed",
-        count("done"),
-        count("skipped"),
-        count("failed")
+        count(JobState::Done),
+        count(JobState::Skipped),
+        count(JobState::Failed)
     ));
-    let is_too_early = !rows.is_empty() && rows.iter().all(|it| it["note"] == CREATED_LATER);
+    let is_too_early =
+        !rows.is_empty() && rows.iter().all(|it| it.note.as_deref() == Some(CREATED_LATER));
     if is_too_early {
         warn("no table existed at that time, so nothing was restored");
     }
@@ -144,11 +191,11 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
         warn("the exit code is 1 because the archive is damaged, as the warnings above say");
     }
     output.document(&json!({ "version": 1, "tables": rows, "problems": damage }));
-    Ok(count("failed") == 0 && damage.is_empty() && !is_too_early)
+    Ok(count(JobState::Failed) == 0 && damage.is_empty() && !is_too_early)
 }
 
 impl Restore<'_> {
-    async fn table(&self, (is_kv, name): (bool, &str)) -> Result<Value, Failure> {
+    async fn table(&self, (is_kv, name): (bool, &str)) -> Result<Row, Failure> {
         let Arguments { sources, time, newest, target, deleted, allow_older, .. } = self.arguments;
         let is_named = !sources.table.is_empty() || sources.backup.is_some();
         let includes_deleted = *deleted || is_named;
@@ -161,50 +208,50 @@ impl Restore<'_> {
             is_named,
         };
         let target = target.as_deref().unwrap_or(name);
-        let skipped = |reason: &str| json!({ "state": "skipped", "note": reason });
-        let job = match self.plan.select((is_kv, name), wanted) {
-            _ if let Err(rule) = super::name(target) => failed(rule),
+        let row = |job| Row::new((is_kv, target), job);
+        let skipped = |reason: &str| {
+            row(Job { state: JobState::Skipped, note: Some(reason.to_owned()), ..Job::default() })
+        };
+        let row = match self.plan.select((is_kv, name), wanted) {
+            _ if let Err(rule) = super::name(target) => row(failed(rule)),
             Selection::From(at, unix_ms, _) if is_kv => {
-                self.load_kv(&self.planned[at], unix_ms, target).await?
+                row(self.load_kv(&self.planned[at], unix_ms, target).await?)
             }
             Selection::From(at, unix_ms, note) => {
                 let job = self.load(&self.planned[at], unix_ms, target).await?;
-                self.annotate(job, &self.planned[at], unix_ms, note)
+                self.annotate(row(job), &self.planned[at], unix_ms, note)
             }
             Selection::CreatedLater => skipped(CREATED_LATER),
             Selection::Deleted(unix_ms) => {
                 skipped(&format!("it was deleted at {}; --deleted restores it", time_text(unix_ms)))
             }
-            Selection::Refused(refusal) => failed(&refusal_text(refusal, self.planned, *time)),
+            Selection::Refused(refusal) => row(failed(&refusal_text(refusal, self.planned, *time))),
         };
-        let mut parts = vec![label(is_kv, target), text(&job["state"])];
-        if job["state"] == "done" {
-            let [id, time] = ["id", "time"].map(|it| text(&job["source"][it]));
-            let earlier = if job["earlier"] == true { " (begun by an earlier run)" } else { "" };
-            parts[1] = format!("{} items as of {time}, from {id}{earlier}", job["items"]);
+        let (is_done, is_earlier) = (row.state == JobState::Done, row.earlier == Some(true));
+        let mut parts = vec![label(is_kv, target), row.state.to_string()];
+        if is_done {
+            let [_, id, time] = source_texts(row.source.as_ref());
+            let earlier = if is_earlier { " (begun by an earlier run)" } else { "" };
+            parts[1] = format!("{} items as of {time}, from {id}{earlier}", shown(row.items));
         }
-        parts.extend(["error", "note"].iter().filter_map(|it| job[it].as_str().map(str::to_owned)));
-        if job["state"] == "done" && job["earlier"] == true {
+        parts.extend(row.error.iter().chain(&row.note).cloned());
+        if is_done && is_earlier {
             parts.push("finished work is not repeated; --as restores a new copy".to_owned());
         }
         self.cluster.output.line(&parts.join(": "));
-        let mut row =
-            json!({ "table": target, "kv": is_kv, "may_split": job["may_split"] == true });
-        for member in ["state", "source", "items", "earlier", "error", "note", "replicas"] {
-            row[member] = job[member].clone();
-        }
         Ok(row)
     }
 
     /// Adds notes for the operator to a finished job, for example that the table was a replica of a
     /// global table.
-    fn annotate(&self, mut job: Value, source: &Source, unix_ms: u64, note: Option<Note>) -> Value {
-        if job["state"] != "done" {
+    fn annotate(&self, mut job: Row, source: &Source, unix_ms: u64, note: Option<Note>) -> Row {
+        if job.state != JobState::Done {
             return job;
         }
         // Drop the note if the job restored a different time, as the job of an earlier run may have
         // done.
-        let note = note.filter(|_| job["source"]["time"] == time_text(unix_ms));
+        let note =
+            note.filter(|_| job.source.as_ref().is_some_and(|it| it.time == time_text(unix_ms)));
         // Take the replicas from the table's latest source that lists them, because the table may
         // have become global after `source` was written.
         let related = self.all.iter().filter(|it| it.table_id == source.table_id);
@@ -220,21 +267,21 @@ impl Restore<'_> {
             Some(_) | None => None,
         };
         let notes: Vec<_> = note.map(note_text).into_iter().chain(global).collect();
-        job["note"] = (!notes.is_empty()).then(|| notes.join("; ")).into();
-        job["may_split"] = matches!(note, Some(Note::Ahead(_) | Note::Behind(_))).into();
-        job["replicas"] = json!(replicas);
+        job.note = (!notes.is_empty()).then(|| notes.join("; "));
+        job.may_split = matches!(note, Some(Note::Ahead(_) | Note::Behind(_)));
+        job.replicas = replicas.cloned();
         job
     }
 
     /// Returns `job`, or a failed job if `job` belongs to an earlier run that restored something
     /// other than what is requested. The job is not rejected merely because a newer source exists,
     /// since the restored table itself adds new sources to the archive.
-    fn accept(&self, job: Value, source: &Source, unix_ms: u64) -> Value {
-        let [table, id, time] = ["table", "id", "time"].map(|it| text(&job["source"][it]));
+    fn accept(&self, job: Job, source: &Source, unix_ms: u64) -> Job {
+        let [table, id, time] = source_texts(job.source.as_ref());
         let is_same = Some(&table) == source.table.as_ref()
             && (self.arguments.sources.backup.is_none() || id == source.id)
             && (self.arguments.time.is_none() || time == time_text(unix_ms));
-        if is_same || job["state"] == "failed" {
+        if is_same || job.state == JobState::Failed {
             return job;
         }
         failed(&format!(
@@ -242,7 +289,7 @@ impl Restore<'_> {
         ))
     }
 
-    async fn load(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Value, Failure> {
+    async fn load(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Job, Failure> {
         let settings = !self.arguments.no_settings;
         let mut route = format!("/restore?source={}&table={target}&settings={settings}", source.id);
         route.extend(source.window.map(|it| format!("&round={}&time={unix_ms}", it.last_round)));
@@ -250,13 +297,13 @@ impl Restore<'_> {
         route.extend(
             related.find_map(|it| it.recovery_days).map(|it| format!("&recovery_days={it}")),
         );
-        let job = self.cluster.ask(Method::POST, &route).await?;
+        let job = self.cluster.post::<RestoreStarted>(&route).await?;
         self.cluster.follow(target, self.accept(job, source, unix_ms)).await
     }
 
     /// Restores a `/kv` table. The backup is verified first, because clients can see the table
     /// while it is being filled.
-    async fn load_kv(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Value, Failure> {
+    async fn load_kv(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Job, Failure> {
         let (output, label) = (self.cluster.output, label(true, target));
         let progress =
             |it: Counts| output.progress(&format!("{label}: {} files verified", it.files));
@@ -269,18 +316,20 @@ impl Restore<'_> {
             warn(&format!("{label}: {DEGRADED}"));
         }
         let step = async |id: &str| {
-            self.cluster.ask(Method::POST, &format!("/kv/restore?source={id}&table={target}")).await
+            self.cluster
+                .post::<KvRestoreStep>(&format!("/kv/restore?source={id}&table={target}"))
+                .await
         };
         let mut job = self.accept(step(&source.id).await?, source, unix_ms);
-        let earlier = job["earlier"].take();
-        while job["state"] == "running" {
+        let earlier = job.earlier;
+        while job.state == JobState::Running {
             output.job(&label, &job);
-            job = step(&text(&job["source"]["id"])).await?;
-            if job["state"] == "failed" {
-                job["note"] = "the table is incomplete".into();
+            job = step(&shown(job.source.map(|it| it.id))).await?;
+            if job.state == JobState::Failed {
+                job.note = Some("the table is incomplete".to_owned());
             }
         }
-        job["earlier"] = earlier;
+        job.earlier = earlier;
         Ok(job)
     }
 }

@@ -1,10 +1,11 @@
 //! `ringleader backup status`.
 
-use super::cluster::{Address, list};
-use super::output::{Output, text};
+use super::cluster::Address;
+use super::output::{Output, printable, shown};
+use crate::cli::received::{Received, reason};
 use hyper::Method;
 use ringleader_platform::exit::Failure;
-use serde_json::{Value, json};
+use ringleader_subsystems::backup::reply::{BackupReport, JobReport, JobState, TableReport};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -19,48 +20,71 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
     let report = match arguments.address.connect(output)?.send(Method::GET, "")? {
-        (200, report) => report,
-        (400, refusal) => return Err(Failure::Configuration(text(&refusal["reason"]))),
-        (_, refusal) => return Err(Failure::NoAnswer(text(&refusal["reason"]))),
+        (200, report) => Received::<BackupReport>::new(report)?,
+        (400, refusal) => return Err(Failure::Configuration(shown(reason(&refusal)))),
+        (_, refusal) => return Err(Failure::NoAnswer(shown(reason(&refusal)))),
     };
-    let (tables, jobs) = (list(&report["tables"]), list(&report["jobs"]));
-    let rows: Vec<_> = tables.iter().flat_map(rows_of).collect();
+    let BackupReport { tables, jobs } = &report.reply;
     let columns = ["table", "recovery_days", "from", "to", "backlog_bytes", "gap", "error"];
-    output.table(&rows, &columns, "no table is being archived");
-    output.line("");
-    output.table(
-        jobs,
-        &["table", "kind", "state", "started", "percent", "items", "id", "error"],
-        "there are no jobs",
+    output.rows(
+        tables.iter().flat_map(rows_of).map(Vec::from),
+        &columns,
+        "no table is being archived",
     );
-    output.document(&report);
-    let is_held_up = |it: &Value| it["error"].is_string() && it["state"] != "failed";
-    Ok(!tables.iter().chain(jobs).any(is_held_up))
+    output.line("");
+    let columns = ["table", "kind", "state", "started", "percent", "items", "id", "error"];
+    output.rows(jobs.iter().map(job_row), &columns, "there are no jobs");
+    output.document(&report.json);
+    let is_held_up =
+        |it: &JobReport| it.progress.error.is_some() && it.progress.state != JobState::Failed;
+    Ok(!tables.iter().any(|it| it.error.is_some()) && !jobs.iter().any(is_held_up))
+}
+
+fn job_row(JobReport { id, kind, table, started, progress }: &JobReport) -> Vec<String> {
+    vec![
+        printable(table),
+        printable(kind),
+        printable(&progress.state.to_string()),
+        printable(started),
+        progress.percent.to_string(),
+        progress.items.to_string(),
+        printable(id),
+        shown(progress.error.as_ref()),
+    ]
 }
 
 /// Returns a row for each restorable window of a table, the latest first. The first row also has the table's state, and
 /// exists even without a window.
-fn rows_of(table: &Value) -> Vec<Value> {
-    let windows = list(&table["windows"]);
-    let mut rows = vec![table.clone()];
-    rows.resize(windows.len().max(1), json!({ "table": table["table"] }));
-    for (row, window) in rows.iter_mut().zip(windows.iter().rev()) {
-        (row["from"], row["to"]) = (window["from"].clone(), window["to"].clone());
-    }
-    rows
+fn rows_of(table: &TableReport) -> Vec<[String; 7]> {
+    let mut windows = table.windows.iter().rev();
+    let row = |at: usize| {
+        let (window, state) = (windows.next(), (at == 0).then_some(table));
+        [
+            printable(&table.table),
+            shown(state.and_then(|it| it.recovery_days)),
+            shown(window.map(|it| &it.from)),
+            shown(window.map(|it| &it.to)),
+            shown(state.map(|it| it.backlog_bytes)),
+            shown(state.and_then(|it| it.gap.as_ref())),
+            shown(state.and_then(|it| it.error.as_ref())),
+        ]
+    };
+    (0..table.windows.len().max(1)).map(row).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn each_window_has_a_row() {
         let shown = |windows| -> Vec<_> {
-            let rows = rows_of(&json!({ "table": "songs", "windows": windows, "gap": "clocks" }));
+            let table = json!({ "table": "songs", "windows": windows, "gap": "clocks" });
+            let rows = rows_of(&serde_json::from_value(table).unwrap());
             let line =
-                |row: &Value| ["table", "from", "to", "gap"].map(|it| text(&row[it])).join(" ");
-            rows.iter().map(line).collect()
+                |[table, _, from, to, _, gap, _]: [String; 7]| [table, from, to, gap].join(" ");
+            rows.into_iter().map(line).collect()
         };
         assert_eq!(shown(json!([])), ["songs - - clocks"]);
         let two = json!([{ "from": "1", "to": "2" }, { "from": "3", "to": "4" }]);

@@ -205,8 +205,8 @@ async fn await_replay(nodes: &[Node]) -> usize {
         for (at, node) in nodes.iter().enumerate() {
             while let Ok(status) = endpoint::plain_status(&node.endpoint.to_string()).await {
                 // A node that has joined holds no home group, so its status has no role.
-                if status["role"].is_null()
-                    || (status["leader"].is_u64() && status["applied"] == status["last"])
+                if status.role.is_none()
+                    || (status.leader.is_some() && status.applied == status.last)
                 {
                     first.get_or_insert(at);
                     break;
@@ -226,7 +226,7 @@ async fn await_reports(address: SocketAddr, nodes: u8) {
         loop {
             let ask = move || endpoint::cluster(&address.to_string(), &Trust::default());
             if let Ok(cluster) = blocking(Work::Read, ask).await
-                && cluster["nodes"].as_array().is_some_and(|it| it.len() >= nodes.into())
+                && cluster.nodes().len() >= nodes.into()
             {
                 return;
             }
