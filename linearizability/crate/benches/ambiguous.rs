@@ -1,12 +1,16 @@
-//! Question: what does a verdict cost when written values are not distinct?
+//! Measures the cost of a verdict when the written values are not distinct.
 //!
-//! Workload: 100,000 operations on one key by 20 clients that always wait for an answer, values of
-//! a domain of five, half reads, 40 % writes, 10 % compare-and-sets; a refused one does not tell the
-//! old value. Unknown outcomes from none to 30 %, half of which happened. *Planted* ones get a sixth
-//! value, written once (and three times with unknown outcome) and overwritten, and reads of it that
-//! are one too many. CPU time of one thread, one run each, linearization included, parsing not.
-//! `cargo bench -p ringleader-lincheck --bench ambiguous`; with `grid`, cells of 10,000 operations, each with
-//! ten seconds of wall time.
+//! Workload: 100,000 operations on one key by 20 clients, each of which always has an operation
+//! open. There are five values. Half of the operations are reads, 40 % writes and 10 %
+//! compare-and-sets, which do not report the old value when refused. Between 0 and 30 % of the
+//! outcomes are unknown, and half of those operations took effect. A *planted* history has a sixth
+//! value, which is written once (and three more times with unknown outcome), overwritten, and then
+//! read once too often.
+//!
+//! The result is the CPU time of one thread for a single run. It includes building the
+//! linearization, but not parsing. Run `cargo bench -p ringleader-lincheck --bench ambiguous`. With
+//! the argument `grid`, it checks a grid of workloads of 10,000 operations, each with ten seconds
+//! of wall time.
 
 use std::time::Duration;
 
@@ -38,10 +42,10 @@ fn main() {
     }
 }
 
-/// For a cell of the grid, and for each of the other histories.
+/// The time limit for each history, including each cell of the grid.
 const TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Decides and prints; returns whether it was decided.
+/// Checks a history and prints the result. Returns whether the history was decided.
 fn run(name: &str, history: &[Operation<CellAction>]) -> bool {
     let start = cpu();
     let budget = Budget::time(TIME_MAX).with_memory(256 << 20);
@@ -63,8 +67,8 @@ fn run(name: &str, history: &[Operation<CellAction>]) -> bool {
     !verdict.starts_with("undecided")
 }
 
-/// A value that no other operation writes, written and overwritten in a pause in the middle, and read too often
-/// in the last pauses.
+/// Plants a violation. A value that no other operation writes is written and overwritten during a
+/// pause in the middle of the history, and is read once too often in the last pauses.
 fn plant(
     mut history: Vec<Operation<CellAction>>,
     unknown_writes: u64,
@@ -82,7 +86,8 @@ fn plant(
     at += 100;
     add(CellAction::put(key, rare), at, Some(at + 50));
     add(CellAction::put(key, Token::from(1)), at + 60, Some(at + 70));
-    // Between two of these reads another value was surely there.
+    // Write another value before each read, so that every read needs its own write of the rare
+    // value.
     for number in 0..=unknown_writes {
         let at = end / 3 * 2 + number * 10_000;
         add(CellAction::put(key, Token::from(2)), at + 10, Some(at + 20));
@@ -91,7 +96,7 @@ fn plant(
     history
 }
 
-/// Cells of 10,000 operations: how many are decided.
+/// Checks a grid of workloads of 10,000 operations each, and counts how many are decided.
 fn grid() {
     let (mut cells, mut decided) = (0, 0);
     for processes in [10, 20, 30, 40, 60] {

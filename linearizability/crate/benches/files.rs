@@ -1,9 +1,11 @@
-//! Question: what does the verdict on each of some files cost, and on all of them?
+//! Measures the cost of the verdict on each of the given files, and on all of them together.
 //!
-//! Workload: histories of registers with compare-and-set or of texts, in any format, named as arguments;
-//! `benches/porcupine/main.go` asks Porcupine the same. *Whole*, texts also as one object with all keys
-//! (`tests/store`). CPU time of one thread, the least of eleven runs, reading not included.
-//! `cargo bench -p ringleader-lincheck --bench files -- *.jsonl`
+//! Workload: the histories that are named as arguments, in any format, of compare-and-set registers
+//! or of strings. `benches/porcupine/main.go` runs the same measurement with Porcupine. The results
+//! marked *whole* check a history of strings as one object with all keys (`tests/store`).
+//!
+//! The result is the CPU time of one thread, the minimum of eleven runs, not including reading the
+//! file. Run `cargo bench -p ringleader-lincheck --bench files -- *.jsonl`.
 
 use std::fs;
 use std::time::Duration;
@@ -18,7 +20,7 @@ mod stopwatch;
 #[path = "../tests/store/mod.rs"]
 mod store;
 
-/// Model steps for each key; more is undecided.
+/// The step limit for each key. A history that needs more is undecided.
 const STEPS_MAX: u64 = 100_000_000;
 
 fn main() {

@@ -1,8 +1,9 @@
-//! Question: what does a verdict at snapshot isolation cost?
+//! Measures the cost of a verdict at snapshot isolation.
 //!
-//! Workload: transactions of four operations by ten clients of a store with snapshot isolation, on lists
-//! and on registers without version numbers. CPU time of one thread, one run; the search includes the
-//! replay of the order. `cargo bench -p ringleader-lincheck --bench isolation -- 1000000`
+//! Workload: ten clients run transactions of four operations on a store with snapshot isolation, on
+//! lists and on registers without version numbers. The result is the CPU time of one thread for a
+//! single run, including the replay of the order. Run
+//! `cargo bench -p ringleader-lincheck --bench isolation -- 1000000`.
 
 use lincheck::ResourceLimits;
 use lincheck::format::Format;

@@ -1,8 +1,10 @@
-//! Question: how soon is one illegal key found among a thousand, of which one is exponential?
+//! Measures how quickly one illegal key is found among a thousand, when another key takes
+//! exponential time to search.
 //!
-//! Workload: 10,000 operations on 998 keys that are legal, values of a domain of five; one key of 40 concurrent
-//! compare-and-sets that no search decides soon; one illegal key of 60 operations. A hundred seeds. CPU time
-//! of the process, two threads; making the history is not in it. `cargo bench -p ringleader-lincheck --bench partitions`
+//! Workload: 10,000 operations with five values on 998 legal keys, one key with 40 concurrent
+//! compare-and-sets that no search decides quickly, and one illegal key with 60 operations. This is
+//! repeated for a hundred seeds. The result is the CPU time of the process with two threads, not
+//! including generating the history. Run `cargo bench -p ringleader-lincheck --bench partitions`.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -19,7 +21,7 @@ mod hard;
 
 const SEEDS: u64 = 100;
 
-/// The bar.
+/// The time within which the illegal key should be found.
 const LIMIT: Duration = Duration::from_millis(100);
 
 fn main() {

@@ -1,8 +1,9 @@
-//! Question: what does one check of a history of at most eight operations cost? A model checker
-//! asks it for every state in which a client has got an answer.
+//! Measures the cost of checking a history of at most eight operations. A model checker runs such a
+//! check for every state in which a client has received a response.
 //!
-//! Workload: two keys' worth of the histories that a small world makes: a write, a concurrent
-//! write, reads. One thread. `cargo bench -p ringleader-lincheck --bench small`.
+//! Workload: histories on two keys like those that a small model produces, with a write, a
+//! concurrent write and reads. It uses one thread. Run
+//! `cargo bench -p ringleader-lincheck --bench small`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,9 +1,14 @@
-//! Question: how many operations does the streaming check take per CPU second, and what does it keep?
+//! Measures how many operations the streaming check processes per CPU second, and how much it keeps
+//! in memory.
 //!
-//! Workload: clients on 10 keys that always have an operation open, half reads, half writes of values
-//! that are distinct or of a domain of five; outcomes known, or 1 % unknown for 20 operations' time. It is made
-//! while it is checked; its own time is measured first and taken off. CPU time of one thread.
-//! `cargo bench -p ringleader-lincheck --bench stream`; an argument is the number of operations.
+//! Workload: clients that always have an operation open, on 10 keys. Half of the operations are
+//! reads and half are writes, either of distinct values or of five values. Either all outcomes are
+//! known, or 1 % are unknown and expire after the duration of 20 operations.
+//!
+//! The history is generated while it is checked, so the time for generating it is measured first
+//! and subtracted. The result is the CPU time of one thread. Run
+//! `cargo bench -p ringleader-lincheck --bench stream`, optionally with the number of operations as
+//! an argument.
 
 use generator::Random;
 use lincheck::history::Event;
@@ -20,7 +25,8 @@ struct Run {
     cells: [Option<Token>; 10],
     /// What each client has open, if anything.
     open: Vec<Option<CellAction>>,
-    /// The process that each client is now: a new one after an unknown outcome.
+    /// The current process number of each client. A client gets a new number after an unknown
+    /// outcome.
     processes: Vec<u64>,
     values: Option<u64>,
     unknown_per_thousand: u64,
@@ -28,7 +34,7 @@ struct Run {
 }
 
 impl Run {
-    /// A client goes on: its process, and what happens.
+    /// Advances a random client, and returns its process and its next event.
     fn next(&mut self) -> (u64, Event<CellAction>) {
         let client = usize::try_from(self.random.below(self.open.len() as u64)).expect("few");
         let process = self.processes[client];

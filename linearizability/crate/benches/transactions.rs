@@ -1,9 +1,12 @@
-//! Question: what do a million transactions cost?
+//! Measures the cost of checking a million transactions.
 //!
-//! Workload: transactions of four accesses to 100,000 keys, half of them reads, by 100 clients that
-//! overlap; versions are known. Once as it was executed, and with one damage of each class in its
-//! middle. CPU time of one thread, the least of eleven runs, for tables, order, replay and the cycle;
-//! making the history is not in it. Peak memory is that of the whole process, the history included.
+//! Workload: 100 overlapping clients run transactions of four accesses to 100,000 keys. Half of the
+//! accesses are reads, and the versions are known. The history is checked once unchanged, and once
+//! for each class of anomaly, which is planted in its middle.
+//!
+//! The result is the CPU time of one thread, the minimum of eleven runs. It covers building the
+//! tables, ordering, replaying and finding the cycle, but not generating the history. Peak memory
+//! is that of the whole process, including the history.
 //!
 //! `cargo bench -p ringleader-lincheck --bench transactions`
 
@@ -22,7 +25,7 @@ const TRANSACTIONS: u64 = 1_000_000;
 const KEYS: u64 = 100_000;
 const CLIENTS: u64 = 100;
 
-/// What is put into the middle of the history.
+/// The anomaly that is planted in the middle of the history.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Damage {
     None,
@@ -30,7 +33,8 @@ enum Damage {
     WriteCycle,
     /// Two transactions read what the other wrote.
     InformationCycle,
-    /// A transaction sees one write of another and misses an earlier one of it.
+    /// A transaction sees one write of another transaction, but misses an earlier write of that
+    /// transaction.
     ReadSkew,
     /// Two transactions read both keys and write one each.
     WriteSkew,
@@ -79,7 +83,7 @@ fn generate(damage: Damage) -> Transactions {
     for at in 0..TRANSACTIONS {
         let process = u32::try_from(at % CLIENTS).expect("few clients");
         let line = u32::try_from(at).expect("few transactions");
-        // Executed at its invocation, a hundred at a time.
+        // Each transaction takes effect at its invocation, and about a hundred are open at a time.
         let invoked = at * 10;
         let returned = invoked + 10 * (CLIENTS - 1) - random.below(400);
         let drawn = [(); 4].map(|()| (random.below(KEYS), random.below(2) == 0));
@@ -105,7 +109,8 @@ fn generate(damage: Damage) -> Transactions {
     history
 }
 
-/// Two accesses to two fresh keys for each damaged transaction.
+/// Adds the transactions that form an anomaly. Each makes two accesses, to two keys that are
+/// otherwise unused.
 fn plant(damage: Damage, push: &mut impl FnMut([(u64, u64, Action); 2])) {
     use Action::{Read, Write};
     let pairs = match damage {

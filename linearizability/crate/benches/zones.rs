@@ -1,10 +1,13 @@
-//! Question: what does the verdict on a history of distinct values cost, and how many bytes beyond
-//! the history?
+//! Measures the cost of a verdict on a history with distinct values, and the memory that it needs
+//! beyond the history itself.
 //!
-//! Workload: half reads, 40 % writes, 10 % compare-and-sets that report the old value when refused;
-//! values counted up, or spread over 64 bits; 100 clients that always wait for an answer; 30 % of the outcomes unknown, half of which happened.
-//! CPU time of one thread, the least of eleven runs, without parsing. *With order* adds the
-//! linearization. `cargo bench -p ringleader-lincheck --bench zones`.
+//! Workload: 100 clients that always have an operation open. Half of the operations are reads, 40 %
+//! writes and 10 % compare-and-sets, which report the old value when refused. The values are either
+//! consecutive or spread over 64 bits. 30 % of the outcomes are unknown, and half of those
+//! operations took effect.
+//!
+//! The result is the CPU time of one thread, the minimum of eleven runs, without parsing. *With
+//! order* also builds the linearization. Run `cargo bench -p ringleader-lincheck --bench zones`.
 
 use generator::{Mix, Shape, generate};
 use lincheck::{
@@ -61,7 +64,7 @@ fn main() {
     }
 }
 
-/// The same with values that have nothing to do with each other.
+/// Returns the same call with its values scattered over the whole 64-bit range.
 fn spread_out(call: CellCall) -> CellCall {
     let spread = |value: Token| match value {
         Token::Number(number) => Token::Number(number.wrapping_mul(0x1E37_79B9_7F4A_7C15)),

@@ -1,7 +1,7 @@
-//! Counts the bytes that searches hold, against one limit for all of them.
+//! Tracks the memory that the searches of a check use, against a single shared limit.
 //!
-//! What counts is the capacity of a search's own tables, reported after each return that it decides;
-//! the input, the reader's text and the stack do not.
+//! Each search reports the capacity of its own tables after every return that it processes. The
+//! input, the reader's text and the stack are not counted.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,7 +14,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// A meter that refuses more than `limit` bytes; nothing for no limit.
+    /// Creates a meter with a limit of `limit` bytes, or without a limit for `None`.
     pub(crate) const fn new(limit: Option<u64>) -> Self {
         let limit = match limit {
             Some(limit) => limit,
@@ -23,18 +23,18 @@ impl Meter {
         Self { limit, held: AtomicU64::new(0), peak: AtomicU64::new(0) }
     }
 
-    /// The most that was ever held at once.
+    /// Returns the peak number of bytes that were held at once.
     pub(crate) fn peak(&self) -> u64 {
         self.peak.load(Ordering::Relaxed)
     }
 
-    /// A part of the meter for one search.
+    /// Creates the handle through which one search reports its memory use.
     pub(crate) const fn share(&self) -> Share<'_> {
         Share { meter: self, held: 0 }
     }
 }
 
-/// What one search holds; given back when it ends.
+/// The memory that one search has reported. It is released when the share is dropped.
 #[derive(Debug)]
 pub(crate) struct Share<'a> {
     meter: &'a Meter,
@@ -42,13 +42,14 @@ pub(crate) struct Share<'a> {
 }
 
 impl Share<'_> {
-    /// Whether that many bytes more would not be too many.
+    /// Returns whether another `bytes` bytes would stay within the limit.
     pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
         let held = self.meter.held.load(Ordering::Relaxed);
         held.saturating_add(bytes as u64) <= self.meter.limit
     }
 
-    /// Says how many bytes this search holds now; false if that is too many.
+    /// Records that this search now holds `bytes` bytes. Returns false if the total then exceeds
+    /// the limit.
     pub(crate) fn holds(&mut self, bytes: usize) -> bool {
         let bytes = bytes as u64;
         if bytes == self.held {

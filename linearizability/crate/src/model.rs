@@ -1,4 +1,4 @@
-//! What a legal step is: the trait that every model of an object implements.
+//! The trait that every model implements. A model defines which steps of an object are legal.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -6,70 +6,72 @@ use std::hash::Hash;
 use crate::history::Operation;
 use crate::token::Token;
 
-/// How an action treats the state, as far as the search can use it.
+/// How an action affects the state, in terms that the search can exploit.
 ///
-/// Saying [`Nature::Partial`] is always right; the others are promises that make the search fast.
+/// [`Nature::Partial`] is always a correct answer. The other variants are promises that speed up
+/// the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nature {
-    /// Never changes the state: a read, a refused condition.
+    /// The action never changes the state. Examples are a read and a failed conditional write.
     Pure,
-    /// Legal in every state, and the state afterwards is always the same one: a plain write.
+    /// The action is legal in every state and always leads to the same state. An example is a plain
+    /// write.
     Constant,
-    /// Legal in every state: an append.
+    /// The action is legal in every state. An example is an append.
     Total,
-    /// Anything else: a compare-and-set that succeeded.
+    /// Any other action, such as a successful compare-and-set.
     Partial,
 }
 
-/// An action as one on a register, as far as that says it all.
+/// An action expressed as an operation on a register, if that describes it completely.
 ///
-/// Histories of registers whose values are all distinct are decided without a search. Absence is
-/// the value before the first write, and may be written again.
+/// This lets the checker decide register histories with distinct values without a search. Absence
+/// (`None`) is the value before the first write, and may be written again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Not an action on a register.
     Other,
-    /// The answer contradicts itself: legal in no state.
+    /// The result contradicts itself, so the action is illegal in every state.
     Never,
-    /// Legal only on this value; changes nothing.
+    /// Legal only if the register holds this value. Changes nothing.
     Read(Option<Token>),
-    /// Legal on any value but one; changes nothing.
+    /// Legal unless the register holds one particular value. Changes nothing.
     Check {
-        /// The value on which it is illegal.
+        /// The value on which the action is illegal.
         unless: Option<Token>,
     },
-    /// Legal on any value; writes this one.
+    /// Writes this value, and is legal in every state.
     Write(Option<Token>),
-    /// Legal only on one value; writes another.
+    /// Legal only if the register holds `from`. Writes `to`.
     Swap {
         /// The value before.
         from: Option<Token>,
         /// The value afterwards.
         to: Token,
     },
-    /// Legal on any value but one; writes another.
+    /// Legal unless the register holds `unless`. Writes `to`.
     Overwrite {
-        /// The value on which it is not legal.
+        /// The value on which the action is illegal.
         unless: Option<Token>,
         /// The value afterwards.
         to: Token,
     },
 }
 
-/// A map of states; see [`Model::quotient`].
+/// A function that maps equivalent states to one representative. See [`Model::quotient`].
 pub type Quotient<S> = Box<dyn Fn(S) -> S>;
 
-/// The object that a history claims to have used.
+/// The sequential specification of the object that a history is checked against.
 ///
 /// Keys are independent objects: a history is linearizable exactly when its part for each key is
 /// (Herlihy and Wing 1990, section 3.1, locality).
 pub trait Model: Sync {
-    /// What was asked and what was seen. For an operation of unknown outcome: what was asked, as
-    /// if it had taken effect.
+    /// A request together with its result. For an operation of unknown outcome, the request as if
+    /// it had taken effect.
     type Action: Clone + Eq + Hash + Debug + Send + Sync;
-    /// The state of one key; small, because the search keeps many.
+    /// The state of one key. It should be small, because the search keeps many states.
     type State: Clone + Eq + Hash + Debug + Send;
-    /// What splits a history into independent parts.
+    /// The key that splits a history into independent parts.
     type Key: Clone + Ord + Hash + Debug + Send + Sync;
 
     /// The key of an action.
@@ -78,46 +80,49 @@ pub trait Model: Sync {
     /// The state of every key before the first operation.
     fn initial(&self) -> Self::State;
 
-    /// For a model that starts in another state than its actions' [`Perform`](crate::replay::Perform)
-    /// does: the action that takes a key there.
+    /// Returns the action that puts `key` into the model's initial state. Needed only if that state
+    /// differs from the one in which the actions' [`Perform`](crate::replay::Perform)
+    /// implementation starts.
     fn prelude(&self, _key: &Self::Key) -> Option<Self::Action> {
         None
     }
 
-    /// The state after `action` in `state`, or nothing when its answer contradicts `state`.
+    /// Returns the state after applying `action` to `state`, or `None` if the action's result
+    /// contradicts `state`.
     fn step(&self, state: &Self::State, action: &Self::Action) -> Option<Self::State>;
 
-    /// What the search may rely on; see [`Nature`].
+    /// Returns what the search may assume about an action. See [`Nature`].
     fn nature(&self, _action: &Self::Action) -> Nature {
         Nature::Partial
     }
 
-    /// The action as one on a register. Saying [`Access::Other`] is always right; everything else
-    /// promises that the state of a key is a value, absent at first, and that the action treats it
-    /// as said.
+    /// Describes the action as an operation on a register. [`Access::Other`] is always a correct
+    /// answer. Any other answer promises that the state of a key is a single value, initially
+    /// absent, and that the action behaves as described.
     fn access(&self, _action: &Self::Action) -> Access {
         Access::Other
     }
 
-    /// Replaces the operations of one key by easier ones: may drop unknown operations, give them
-    /// a return, or replace actions.
+    /// Simplifies the operations of one key before the search. It may drop operations of unknown
+    /// outcome, give them a return time, or replace actions.
     ///
-    /// Promise: the result is legal exactly when the input is, and what linearizes the result
-    /// linearizes the input (operations are recognised by [`Operation::index`]).
+    /// An implementation must guarantee that the result is legal if and only if the input is, and
+    /// that every linearization of the result is also one of the input. Operations are identified
+    /// by [`Operation::index`].
     fn narrow(&self, _partition: &mut Vec<Operation<Self::Action>>) {}
 
-    /// A map that sends states to others which no operation of this partition, now or later, can tell
-    /// from them; the search then meets fewer.
+    /// Returns a function that maps each state to a representative which no operation of this
+    /// partition can ever distinguish from it. The search then visits fewer states.
     ///
-    /// Promise: a state and its image allow the same actions of the partition, and after each of those
-    /// the images of what comes of them are the same (the map is a bisimulation).
+    /// The function must be a bisimulation. A state and its image must allow the same actions of
+    /// the partition, and after each such action the two resulting states must have the same image.
     fn quotient(&self, _partition: &[Operation<Self::Action>]) -> Option<Quotient<Self::State>> {
         None
     }
 
-    /// Whether `dependent` could owe its legality to `writer`: if it never could, a legal order
-    /// stays legal when `writer` is taken out. Used to shrink counterexamples; `true` is always
-    /// right.
+    /// Returns whether the legality of `dependent` could depend on `writer`. If no operation can
+    /// depend on `writer`, a legal order stays legal when `writer` is removed. This is used to
+    /// shrink counterexamples. `true` is always a correct answer.
     fn depends(&self, _dependent: &Self::Action, writer: &Self::Action) -> bool {
         self.nature(writer) != Nature::Pure
     }

@@ -1,27 +1,29 @@
-//! Equal things get equal numbers, counted up from 0.
+//! An interner, which assigns consecutive numbers from 0 to distinct values.
 
 use std::hash::{Hash, Hasher};
 
 use crate::zone::Mixer;
 
-/// Things by number, and their numbers. Leaner than a map beside a list: each thing stands here once.
+/// A two-way mapping between values and their numbers. It needs less memory than a map plus a list,
+/// because each value is stored only once.
 #[derive(Clone, Debug)]
 pub(crate) struct Numbering<T> {
     things: Vec<T>,
-    /// An open table with linear probing: half of the hash, and the number plus one; zero is empty.
+    /// An open-addressing hash table with linear probing. Each slot holds 32 bits of the hash and
+    /// the value's number plus one. Zero in the second field marks an empty slot.
     ///
-    /// Invariant: its length is a power of two, and at most half of it is full.
+    /// Invariant: the table's length is a power of two, and the table is at most half full.
     slots: Vec<(u32, u32)>,
 }
 
 impl<T: Hash + Eq> Numbering<T> {
-    /// With room for that many things; it grows.
+    /// Creates a numbering with initial capacity for `count` values. It grows as needed.
     pub(crate) fn with_room(count: usize) -> Self {
         let slots = vec![(0, 0); (count * 2).next_power_of_two()];
         Self { things: Vec::with_capacity(count), slots }
     }
 
-    /// The number of a thing; the next one if nothing before was equal.
+    /// Returns the number of a value, and assigns the next free number if the value is new.
     pub(crate) fn number(&mut self, thing: T) -> u32 {
         let hash = half_hash(&thing);
         let place = self.place(hash, &thing);
@@ -37,27 +39,27 @@ impl<T: Hash + Eq> Numbering<T> {
         number
     }
 
-    /// The number of a thing, if it has one.
+    /// Returns the number of a value, if it has one.
     pub(crate) fn find(&self, thing: &T) -> Option<u32> {
         self.slots[self.place(half_hash(thing), thing)].1.checked_sub(1)
     }
 
-    /// How many different ones there are.
+    /// Returns the number of distinct values.
     pub(crate) fn len(&self) -> u32 {
         u32::try_from(self.things.len()).expect("2^32 of them do not fit in memory")
     }
 
-    /// The things in the order of their numbers.
+    /// Returns the values in the order of their numbers.
     pub(crate) fn things(&self) -> &[T] {
         &self.things
     }
 
-    /// Bytes held, without what the things point to.
+    /// Returns the bytes allocated, not counting any heap memory that the values own.
     pub(crate) fn bytes(&self) -> usize {
         self.things.capacity() * size_of::<T>() + self.slots.capacity() * size_of::<(u32, u32)>()
     }
 
-    /// The slot of a thing, or the empty one where it would stand.
+    /// Returns the slot that holds a value, or the empty slot where it would be inserted.
     fn place(&self, hash: u32, thing: &T) -> usize {
         let mask = self.slots.len() - 1;
         let mut place = hash as usize & mask;
@@ -85,7 +87,7 @@ impl<T: Hash + Eq> Numbering<T> {
     }
 }
 
-/// The lower half of a hash, which depends on all of the thing.
+/// Returns the low 32 bits of a value's hash. They depend on the entire value.
 fn half_hash(thing: &impl Hash) -> u32 {
     let mut mixer = Mixer::default();
     thing.hash(&mut mixer);
@@ -99,7 +101,8 @@ mod tests {
     #[test]
     fn equal_things_have_equal_numbers_from_zero_on() {
         let mut numbering = Numbering::with_room(0);
-        // Each thing comes twice, a while apart; the table grows several times meanwhile.
+        // Each value is numbered again some time after its insertion, and the table grows several
+        // times in between.
         for at in 0..1_000_u32 {
             assert_eq!(numbering.find(&(at * 7)), None);
             assert_eq!(numbering.number(at * 7), at);

@@ -1,6 +1,7 @@
-//! A history and its verdict as one self-contained HTML page: a timeline with a lane for each process,
-//! the counterexample and where its failing operation cannot be placed, and cycles of transactions as
-//! graphs. Only what is in view is drawn, so histories of 100,000 operations stay usable.
+//! Renders a history and its verdict as one self-contained HTML page. The page shows a timeline
+//! with one lane for each process, the counterexample and where its failing operation cannot be
+//! placed, and cycles of transactions as graphs. Only the visible part is drawn, so histories of
+//! 100,000 operations stay usable.
 
 mod cycle;
 mod orders;
@@ -24,15 +25,15 @@ pub use orders::Order;
 pub struct Bar {
     /// The client.
     pub process: u64,
-    /// When it was invoked.
+    /// The time of the invocation.
     pub invoked: u64,
-    /// When it returned, if its outcome is known.
+    /// The time of the return, if the outcome is known.
     pub returned: Option<u64>,
-    /// What it did.
+    /// A description of the operation.
     pub label: String,
-    /// The key that it accessed.
+    /// The key that the operation accessed.
     pub key: String,
-    /// Its line in the input.
+    /// The operation's line number in the input.
     pub line: usize,
 }
 
@@ -41,37 +42,37 @@ pub struct Bar {
 pub struct Page {
     /// The name of the history.
     pub title: String,
-    /// Its verdict, with model and level.
+    /// The verdict, including the model and the level.
     pub verdict: String,
-    /// Why, in several lines.
+    /// The explanation of the verdict, on several lines.
     pub story: String,
     /// All operations.
     pub bars: Vec<Bar>,
-    /// The positions of those that are marked.
+    /// The positions of the highlighted operations, which form the counterexample.
     pub marked: Vec<usize>,
-    /// What was done to the system.
+    /// The faults that were injected during the history.
     pub faults: Vec<Fault>,
     /// Linearizations, whole or partial.
     pub orders: Vec<Order>,
 }
 
-/// What a page shows besides the [`Page`] itself.
+/// Additional content for rendering a [`Page`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Details {
-    /// The line of the failing operation. If no marked operation has it, the one that returned last is
-    /// taken to fail.
+    /// The line of the failing operation. If no marked operation has this line, the marked
+    /// operation that returned last is shown as failing.
     pub failing_line: Option<usize>,
     /// Remarks on the verdict.
     pub notes: Vec<String>,
     /// The anomalies of transactions.
     pub anomalies: Vec<Anomaly>,
-    /// The levels that they rule out.
+    /// The levels that the anomalies rule out.
     pub ruled_out: Vec<Isolation>,
 }
 
 impl Details {
-    /// What a judgement tells by itself.
+    /// Returns the details that can be derived from a judgment alone.
     #[must_use]
     pub fn of(judgement: &Judgement) -> Self {
         let failing_line = match judgement.finding {
@@ -98,7 +99,7 @@ impl Page {
         Self { title, verdict, story, bars: Vec::new(), marked, faults, orders: Vec::new() }
     }
 
-    /// The same with all operations of a history.
+    /// Adds a bar for every operation of `history`. `say` returns an operation's key and label.
     #[must_use]
     pub fn with_bars<A>(
         mut self,
@@ -114,7 +115,8 @@ impl Page {
         self
     }
 
-    /// The page of a history that was judged to be linearizable or not, or sequential or not.
+    /// Builds the complete page for a history that was checked for linearizability or sequential
+    /// consistency.
     #[must_use]
     pub fn of<M: Model>(
         title: String,
@@ -131,13 +133,13 @@ impl Page {
         page
     }
 
-    /// The page.
+    /// Renders the page as HTML.
     #[must_use]
     pub fn render(&self) -> String {
         self.render_with(&Details::default())
     }
 
-    /// The page, with details.
+    /// Renders the page as HTML, including `details`.
     #[must_use]
     pub fn render_with(&self, details: &Details) -> String {
         let mut html = String::from("<!DOCTYPE html>\n<html lang=\"en\"><head>\n");
@@ -172,7 +174,7 @@ impl Page {
         for anomaly in others {
             self.anomaly(anomaly, &mut html);
         }
-        // No text of the history can end the script: `<` is escaped.
+        // Escape `<`, so that no text from the history can close the script element.
         let data = self.data(details.failing_line).to_string().replace('<', "\\u003c");
         let _ = writeln!(html, "<script type=\"application/json\" id=\"data\">{data}</script>");
         let _ =
@@ -202,7 +204,7 @@ impl Page {
         );
     }
 
-    /// What the script draws.
+    /// Returns the JSON data that the page's script draws.
     fn data(&self, failing_line: Option<usize>) -> Value {
         let marked = self.marked.iter().filter_map(|at| Some((at, self.bars.get(*at)?)));
         let failing = marked.max_by_key(|(_, bar)| (Some(bar.line) == failing_line, bar.returned));
@@ -248,8 +250,8 @@ impl Page {
         })
     }
 
-    /// The processes, and the bars of each in the order of time. One of unknown outcome is drawn up
-    /// to the next of its process, so that bars of a lane do not cover each other.
+    /// Returns each process with its bars in time order. An operation of unknown outcome is drawn
+    /// only up to the next operation of its process, so the bars of a lane do not overlap.
     fn lanes(&self) -> Vec<(u64, Vec<usize>)> {
         let mut order: Vec<usize> = (0..self.bars.len()).collect();
         order.sort_by_key(|at| (self.bars[*at].process, self.bars[*at].invoked));

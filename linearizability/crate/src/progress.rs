@@ -1,4 +1,4 @@
-//! How far a running check has come, for another thread to display.
+//! Publishes the progress of a running check, so that another thread can display it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ thread_local! {
 }
 
 impl Progress {
-    /// Runs `check`, whose searches report here, also from the threads that they start.
+    /// Runs `check` and directs the progress reports of its searches here, including reports from
+    /// the threads that they start.
     pub fn observe<T>(&self, check: impl FnOnce() -> T) -> T {
         let outer = OBSERVER.replace(Some(self.clone()));
         let result = check();
@@ -21,8 +22,8 @@ impl Progress {
         result
     }
 
-    /// How many events the current search has passed, and how many it has. A search covers one key,
-    /// and may go back.
+    /// Returns the number of events that the current search has processed, and its total number of
+    /// events. A search covers one key, and its position may move backward.
     #[must_use]
     pub fn position(&self) -> Option<(u64, u64)> {
         let packed = self.0.load(Ordering::Relaxed);
@@ -35,7 +36,7 @@ impl Progress {
     }
 }
 
-/// Tells the observer of this thread, if there is one.
+/// Reports progress to this thread's observer, if there is one.
 pub(crate) fn report(done: usize, total: usize) {
     OBSERVER.with_borrow(|observer| {
         if let Some(Progress(packed)) = observer {

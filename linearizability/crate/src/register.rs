@@ -1,27 +1,33 @@
-//! The operations of one register with their values by number, and which of them decide nothing.
+//! A compact form of the operations on one register, with numbered values, and the rules that
+//! simplify them before a search.
 //!
-//! Every operation on a register is a *guard* on the value before and an *effect* on it
-//! ([`Access`]). Three rules make a partition easier and keep its verdict:
+//! Every operation on a register consists of a *guard* on the previous value and an *effect* on
+//! that value ([`Access`]). Three rules simplify a partition without changing its verdict:
 //!
-//! 1. *Observed means happened.* If exactly one operation of the partition can write `v` and an
-//!    operation that surely happened has the guard "is `v`" (`v` not being the initial absence),
-//!    then that write happened, and before the observer: in every linearization the observer
-//!    stands after the write and, as intervals are closed, no later than its own return. An
-//!    unknown write therefore may be given the earliest return of its observers as its own
-//!    return. A write that thereby surely happened is itself an observer through its guard.
-//! 2. *Unobserved need not have happened.* Let U be a set of unknown operations such that no guard
-//!    outside U names a value that U writes, and no operation of U has a guard that admits `v` if
-//!    one outside U demands "is not `v`". Then U may be dropped. Take a legal linearization and
-//!    delete U from it. Claim: at each place the state without U is the same, or the state with U
-//!    is a value that U wrote and the state without U satisfies all "is not" outside U. It holds
-//!    at first. An operation of U keeps it: its guard admitted the state, so that one satisfies
-//!    every "is not" outside; or the states differed already, and the one without U stays. An
-//!    operation outside U on differing states does not demand "is", since it was legal on a value
-//!    that no guard outside names; so it demands nothing or "is not", is legal without U too, and
-//!    if it has an effect the states are the same again.
+//! 1. *Observed means happened.* Suppose that exactly one operation of the partition can write `v`,
+//!    that `v` is not the initial absence, and that an operation which certainly happened has the
+//!    guard "is `v`". Then the write happened, and before that observer. In every linearization,
+//!    the observer comes after the write and no later than its own return. A write of unknown
+//!    outcome can therefore be given the earliest return of its observers as its own return. That
+//!    write has then certainly happened, so its guard makes it an observer in turn.
+//! 2. *Unobserved need not have happened.* A set U of unknown operations may be dropped if it meets
+//!    two conditions. First, no guard outside U names a value that U writes. Second, if a guard
+//!    outside U is "is not `v`", then no guard in U admits `v`. The proof is below.
 //! 3. *Indistinguishable values are one value.* Values that no guard names are bisimilar: no
-//!    operation is legal on one and illegal on the other. So all of them are one, and unknown
-//!    writes of them are interchangeable.
+//!    operation is legal on one and illegal on another. They can all be treated as a single value,
+//!    and unknown writes of them are interchangeable.
+//!
+//! To prove rule 2, take a legal linearization and delete U from it. The following invariant holds
+//! at every point: either the states with and without U are equal, or the state with U is a value
+//! that U wrote and the state without U satisfies every "is not" guard outside U. Initially the
+//! states are equal.
+//!
+//! - An operation in U preserves the invariant. If the states were equal, its guard admitted that
+//!   state, which therefore satisfies every "is not" guard outside U. If they already differed, the
+//!   state without U does not change.
+//! - An operation outside U that meets differing states cannot have an "is" guard, because it was
+//!   legal on a value that no guard outside U names. It has no guard or an "is not" guard, so it is
+//!   also legal without U. If it has an effect, the states become equal again.
 
 use crate::model::Access;
 use crate::token::Token;
@@ -29,30 +35,32 @@ use crate::token::Token;
 pub(crate) mod clusters;
 pub(crate) mod quick;
 
-/// No value, or no operation.
+/// The marker for no value or no operation.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// More than one operation.
+/// The marker for more than one operation.
 const SEVERAL: u32 = NONE - 1;
 
-/// An operation on a register; one with neither guard nor effect contradicts itself and is never legal.
+/// The guard, effect and interval of an operation on a register. An operation with neither guard
+/// nor effect represents a result that contradicts itself, and is never legal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outline {
-    /// The value that it demands, or [`NONE`].
+    /// The value that the register must hold, or [`NONE`].
     pub(crate) is: u32,
-    /// The value that it refuses, or [`NONE`].
+    /// The value that the register must not hold, or [`NONE`].
     pub(crate) is_not: u32,
     /// The value afterwards, or [`NONE`] if it does not change.
     pub(crate) writes: u32,
     pub(crate) invoked: u64,
-    /// When it returned; rule 1 may have found out later than the client.
+    /// The time of the return. For an operation of unknown outcome, rule 1 may supply one.
     pub(crate) returned: Option<u64>,
-    /// Whether rule 2 lets it stay.
+    /// Whether the operation is kept. False if rule 2 drops it.
     pub(crate) stays: bool,
 }
 
 impl Outline {
-    /// Nothing if it is no access to a register. `number` gives equal values equal numbers, absence 0.
+    /// Creates the outline of an access, or returns `None` if it is not an access to a register.
+    /// `number` must map equal values to equal numbers, and absence to 0.
     pub(crate) fn new(
         access: Access,
         (invoked, returned): (u64, Option<u64>),
@@ -71,8 +79,9 @@ impl Outline {
     }
 }
 
-/// Applies rules 1 and 2; there are `values` values. Returns which of them are named by the guard of an
-/// operation that stays: the others are one (rule 3).
+/// Applies rules 1 and 2. `values` is the number of distinct values. Returns, for each value,
+/// whether the guard of a remaining operation names it. By rule 3, the unnamed values can be
+/// merged.
 pub(crate) fn narrow(outlines: &mut [Outline], values: usize) -> Vec<bool> {
     let mut demands =
         Demands { named: vec![false; values], refused: vec![false; values], refused_count: 0 };
@@ -91,12 +100,13 @@ pub(crate) fn narrow(outlines: &mut [Outline], values: usize) -> Vec<bool> {
             demands.add(outline);
         }
     }
-    // U has all unknown operations at first, and loses those that break its conditions, until none does.
+    // U, the set that rule 2 drops, starts with all unknown operations. Remove those that violate
+    // its conditions, and repeat until none does.
     loop {
         let before = in_u.len();
         in_u.retain(|at| {
             let outline = &mut outlines[*at as usize];
-            // An unknown operation that changes nothing is in U whatever it demands.
+            // An unknown operation without an effect can always be dropped, whatever its guard.
             if !outline.stays && outline.writes != NONE && !demands.allow_to_drop(outline) {
                 outline.stays = true;
                 demands.add(outline);
@@ -109,9 +119,11 @@ pub(crate) fn narrow(outlines: &mut [Outline], values: usize) -> Vec<bool> {
     }
 }
 
-/// Rule 1.
+/// Applies rule 1: gives each observed write of unknown outcome the earliest return of its
+/// observers.
 fn observed_means_happened(outlines: &mut [Outline], values: usize) {
-    // The only writer of each value. Absence needs none.
+    // The only writer of each value, or `SEVERAL`. Absence is excluded, because it is the initial
+    // value and needs no writer.
     let mut writers = vec![NONE; values];
     writers[0] = SEVERAL;
     for (outline, at) in outlines.iter().zip(0..) {
@@ -120,7 +132,7 @@ fn observed_means_happened(outlines: &mut [Outline], values: usize) {
             *writer = if *writer == NONE { at } else { SEVERAL };
         }
     }
-    // Only unknown writes can learn something.
+    // The rule applies only to writes of unknown outcome.
     for writer in &mut writers {
         if outlines.get(*writer as usize).is_some_and(|write| write.returned.is_some()) {
             *writer = SEVERAL;
@@ -131,8 +143,9 @@ fn observed_means_happened(outlines: &mut [Outline], values: usize) {
         while let Some(deadline) = observer.returned
             && observer.is != NONE
             && let Some(write) = outlines.get_mut(writers[observer.is as usize] as usize)
-            // An observer that returned before the write was invoked makes the history illegal in
-            // any case; the search shall find that, not a return before an invocation.
+            // If the observer returned before the write was invoked, the history is illegal anyway.
+            // Leave that for the search to find, and do not give the write a return before its
+            // invocation.
             && deadline >= write.invoked
             && write.returned.is_none_or(|returned| deadline < returned)
         {
@@ -142,11 +155,11 @@ fn observed_means_happened(outlines: &mut [Outline], values: usize) {
     }
 }
 
-/// What the operations outside U demand, by value.
+/// The guards of the operations that are kept (those outside rule 2's set U), indexed by value.
 struct Demands {
-    /// Whether a guard names it.
+    /// For each value, whether some guard names it.
     named: Vec<bool>,
-    /// Whether a guard refuses it.
+    /// For each value, whether some guard is "is not" that value.
     refused: Vec<bool>,
     refused_count: usize,
 }
@@ -164,7 +177,8 @@ impl Demands {
         }
     }
 
-    /// Whether a write may be in U: no operation names its value, and it admits no refused one.
+    /// Returns whether rule 2 allows a write to be dropped: no kept guard names its value, and its
+    /// own guard admits no value that a kept guard refuses.
     fn allow_to_drop(&self, outline: &Outline) -> bool {
         let admits_refused = match (outline.is, outline.is_not) {
             (NONE, NONE) => self.refused_count > 0,
@@ -179,7 +193,7 @@ impl Demands {
 mod tests {
     use super::*;
 
-    /// Values: 0 is absence.
+    /// Builds an outline in which each value is its own number, and absence is 0.
     fn outline(access: Access, invoked: u64, returned: Option<u64>) -> Outline {
         let number = |value: Option<Token>| match value {
             None => 0,
@@ -211,7 +225,7 @@ mod tests {
             &[Some(20), Some(30), Some(20)],
             &[true; 3],
         );
-        // A swap that happened observed what it found.
+        // A swap that was observed is itself an observer of the value that it replaced.
         check(
             &[(write(1), 5, None), (swap(1, 2), 6, None), (read(2), 7, Some(20))],
             &[Some(20), Some(20), Some(20)],
@@ -228,15 +242,16 @@ mod tests {
             &[Some(40), None, Some(20)],
             &[true, false, true],
         );
-        // Observed before it was invoked: for the search.
+        // A write that is observed before it was invoked is left for the search to reject.
         check(&[(write(1), 21, None), (read(1), 7, Some(20))], &[None, Some(20)], &[true, true]);
-        // Observed in the moment in which it was invoked.
+        // A write may be observed at the very time of its invocation.
         check(
             &[(write(1), 20, None), (read(1), 7, Some(20))],
             &[Some(20), Some(20)],
             &[true, true],
         );
-        // Absence needs no delete.
+        // A read of absence does not prove that a delete happened, because absence is the initial
+        // value.
         check(
             &[(Access::Write(None), 1, None), (Access::Read(None), 7, Some(20))],
             &[None, Some(20)],
@@ -259,16 +274,18 @@ mod tests {
             check(history, &returned, expected);
         };
         stays(&[unknown(write(1)), known(write(2))], &[false, true]);
-        // An unknown read, whatever it names.
+        // An unknown read is dropped, whatever value it names.
         stays(&[unknown(Access::Read(value(2))), known(write(2))], &[false, true]);
-        // It could take away the value that is refused; a swap only if it finds that value.
+        // An unknown write is kept if it could replace the value that a check refuses. A swap can
+        // do so only if it expects that value.
         stays(&[unknown(write(1)), known(refusal(3))], &[true, true]);
         stays(&[unknown(swap(3, 1)), known(refusal(3))], &[true, true]);
         stays(&[unknown(swap(4, 1)), known(refusal(3))], &[false, true]);
         stays(&[unknown(over(3, 1)), known(refusal(3))], &[false, true]);
         stays(&[unknown(over(4, 1)), known(refusal(3))], &[true, true]);
         stays(&[unknown(over(3, 1)), known(refusal(3)), known(refusal(4))], &[true; 3]);
-        // An operation that is kept names values too: 2 is found by a swap that can write the 3 that is refused.
+        // The guard of a kept operation also names values. The swap is kept because it writes the
+        // refused 3, and its guard then keeps the write of 2.
         stays(
             &[unknown(write(2)), unknown(swap(2, 3)), known(refusal(3)), known(write(5))],
             &[true; 4],

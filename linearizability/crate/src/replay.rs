@@ -1,5 +1,5 @@
-//! Replays a linearization: the evidence for *legal*, checked by code that shares nothing with the
-//! search and states each model's semantics a second time, as plainly as possible.
+//! Verifies a legal verdict by replaying its linearization. This code shares nothing with the
+//! search, and implements each model's semantics a second time, as plainly as possible.
 
 mod objects;
 
@@ -12,16 +12,17 @@ use crate::models::cell::{CellAction, CellCall, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValueAction, KeyValueCall};
 use crate::token::Token;
 
-/// An action that can be performed on all keys at once.
+/// An action that can be replayed on the combined state of all keys.
 pub trait Perform {
-    /// The whole object, empty by default.
+    /// The state of all keys. The default value is the empty state.
     type Whole: Default;
 
-    /// Performs the action; false if what the client saw is not what this object answers.
+    /// Performs the action. Returns false if the result that the client saw differs from the
+    /// object's result.
     fn perform(&self, whole: &mut Self::Whole) -> bool;
 }
 
-/// Why an order is no linearization of a history.
+/// The reason why an order is not a linearization of a history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
@@ -37,12 +38,12 @@ pub enum ReplayError {
     /// Real time is violated.
     #[error("operation {later} had returned before operation {earlier} was invoked")]
     Disorder {
-        /// The operation that stands first.
+        /// The operation that comes first in the order.
         earlier: usize,
-        /// The operation that stands behind it.
+        /// The operation that comes later in the order.
         later: usize,
     },
-    /// An answer is wrong in that order.
+    /// An operation would have returned a different result at its place in the order.
     #[error("operation {0} would have got another answer at its place")]
     Contradiction(usize),
 }
@@ -50,7 +51,7 @@ pub enum ReplayError {
 /// Checks that `order` is a linearization of `history`.
 ///
 /// # Errors
-/// Names the first rule that it breaks.
+/// Returns the first rule that the order breaks.
 pub fn replay<A: Perform>(history: &[Operation<A>], order: &[usize]) -> Result<(), ReplayError> {
     replay_on(A::Whole::default(), history, order)
 }
@@ -105,11 +106,11 @@ pub(crate) fn replay_on<A: Perform>(
     }
 }
 
-/// Checks that `order` is a sequential order of `history`: as [`replay`], but with the order of
-/// each process in the place of real time.
+/// Checks that `order` is a sequentially consistent order of `history`. Works like [`replay`], but
+/// enforces the order of each process instead of real time.
 ///
 /// # Errors
-/// Names the first rule that it breaks.
+/// Returns the first rule that the order breaks.
 pub fn replay_by_process<A: Perform>(
     history: &[Operation<A>],
     order: &[usize],
@@ -124,7 +125,8 @@ pub(crate) fn replay_by_process_on<A: Perform>(
     order: &[usize],
 ) -> Result<(), ReplayError> {
     let mut placed = vec![false; history.len()];
-    // Operations of one process stand in the history in its order, also when their times are equal.
+    // The operations of one process appear in the history in program order, so the position breaks
+    // ties between equal times.
     let turn = |at: usize| (history[at].invoked, at);
     // The latest operation of each process among those placed.
     let mut latest: BTreeMap<u64, usize> = BTreeMap::new();
@@ -137,7 +139,8 @@ pub(crate) fn replay_by_process_on<A: Perform>(
         if turn(*latest) <= turn(at) {
             *latest = at;
         } else if operation.is_known() {
-            // Only what is unknown may take effect after later ones of its process.
+            // Only an operation of unknown outcome may take effect after later operations of its
+            // process.
             return Err(ReplayError::Disorder { earlier: *latest, later: at });
         }
         if !operation.action.perform(&mut whole) {

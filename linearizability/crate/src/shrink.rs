@@ -1,17 +1,22 @@
 //! Shrinks an illegal partition to a few operations that are illegal by themselves.
 //!
-//! A part of a history proves something about the whole only if what was taken out is not missed.
+//! An illegal subset proves that the whole history is illegal only if removing the other operations
+//! cannot have caused the violation. Two kinds of removal are safe.
 //!
-//! *Cut at a moment.* Operations invoked after the moment are taken out, those that returned after
-//! it count as unknown. A linearization of the whole, up to the last operation that had returned by
-//! then, is one of this part: nothing invoked later can stand before that operation.
+//! *Cutting at a moment.* Operations that were invoked after the moment are removed, and those that
+//! returned after it are given an unknown outcome. Take a linearization of the whole history, up to
+//! the last operation that had returned by that moment. This prefix is a linearization of the cut
+//! history, because no operation that was invoked later can come before that last one.
 //!
-//! *Taking out a write* takes out whatever may owe its legality to it as well ([`Model::depends`]):
-//! every operation that depends on it, unless it returned strictly before the write was invoked,
-//! and so on for those that are writes themselves. Assume the whole had a legal linearization, and
-//! take out the same operations. One that stays and stood behind one taken out, with no effect of a
-//! remaining one between, does not depend on it, so it is as legal on the state before. Real-time
-//! order and obligations of the rest are untouched. So the rest would be legal.
+//! *Removing a write together with its dependents.* Every operation whose legality may depend on
+//! the write ([`Model::depends`]) is removed as well, unless it returned strictly before the write
+//! was invoked. This is repeated for the removed operations that are writes themselves.
+//!
+//! To see that this is safe, take a legal linearization of the whole history and remove the same
+//! operations. Consider a remaining operation that followed a removed write, with no effect of a
+//! remaining operation in between. It does not depend on that write, so it is equally legal on the
+//! state before the write. The real-time order and the obligations of the remaining operations are
+//! unchanged, so the rest is legal.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,20 +28,22 @@ use crate::history::Operation;
 use crate::model::{Model, Nature};
 use crate::sort;
 
-/// Model steps to confirm that a part is still illegal; a part that needs more is not taken.
+/// The step limit for confirming that a smaller candidate is still illegal. A candidate that needs
+/// more steps is rejected.
 const STEPS_PER_ATTEMPT: u64 = 1 << 20;
 
 /// A few operations that are illegal by themselves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
-    /// Their positions in the history, in the order of invocation.
+    /// The positions of the operations in the history, in the order of invocation.
     pub positions: Vec<usize>,
-    /// What returned after this moment counts as unknown.
+    /// Operations that returned after this time are treated as having an unknown outcome.
     pub cut: u64,
 }
 
 impl Counterexample {
-    /// The operations, with what returned after the cut as unknown.
+    /// Returns the operations of the counterexample. Those that returned after the cut have an
+    /// unknown outcome.
     #[must_use]
     pub fn operations<A: Clone>(&self, history: &[Operation<A>]) -> Vec<Operation<A>> {
         let copy = |position: &usize| {
@@ -48,9 +55,10 @@ impl Counterexample {
     }
 }
 
-/// Takes out operations of `history` at `partition`, all of one key, while the rest stays illegal.
+/// Removes operations from `partition` for as long as the rest stays illegal. `partition` holds the
+/// positions in `history` of operations on one key.
 ///
-/// Stops early after `time`; the rest is illegal in any case, as long as `partition` is.
+/// Stops early after `time`. The result is illegal even then, provided that `partition` is.
 #[must_use]
 pub fn shrink<M: Model>(
     history: &[Operation<M::Action>],
@@ -76,7 +84,8 @@ fn shrink_erased(model: &dyn ErasedModel, partition: &[usize], time: Duration) -
     Counterexample { positions, cut }
 }
 
-/// Returns what remains of some positions without a range of them, if that is still illegal.
+/// A function that removes a range from a list of positions, and returns the remaining positions if
+/// they are still illegal.
 type Removal<'a> = &'a dyn Fn(&[usize], Range<usize>) -> Option<Vec<usize>>;
 
 /// Tries to remove ever smaller chunks of `kept`, until no single position can go or the time is up.
@@ -106,7 +115,8 @@ pub(crate) fn remove_chunks(
     kept
 }
 
-/// Cuts at the return that nothing survives.
+/// Cuts the partition at the first return that no order survives. Returns the remaining positions
+/// and the time of the cut.
 fn cut_after_the_failure(
     partition: &[usize],
     model: &dyn ErasedModel,
@@ -130,18 +140,20 @@ fn cut_after_the_failure(
 /// The most operations that [`near_the_end`] considers.
 const NEAR_MAX: usize = 256;
 
-/// An operation that may depend on more writes than this proves nothing alone. For example, a refusal
-/// that does not report what it found may depend on nearly every write.
+/// The maximum number of writes that an operation may depend on and still be included. For example,
+/// a refusal that does not report the value it found may depend on nearly every write.
 const SOURCES_MAX: usize = 32;
 
-/// So many operations that saw the same as the failing one are near it: they say that the write had its
-/// effect by then, also where its outcome is unknown.
+/// The maximum number of operations to include that saw the same write as the failing one. They
+/// show that the write had taken effect by then, even if its outcome is unknown.
 const WITNESSES_MAX: usize = 8;
 
-/// A few operations that are illegal by themselves: some of the last ones, and whatever they may owe
-/// their legality to, so that what is taken out is not missed. Nothing if that does not suffice soon.
+/// Looks for a small illegal subset among the last operations and all writes that they may depend
+/// on. Including those writes makes the subset a valid counterexample. Returns `None` if no such
+/// subset is found quickly.
 ///
-/// In a long history this saves most of the work: what contradicts itself is mostly near in time.
+/// In a long history this saves most of the work, because operations that contradict each other are
+/// usually close in time.
 fn near_the_end(
     part: &[ErasedOperation],
     model: &dyn ErasedModel,
@@ -178,7 +190,8 @@ fn near_the_end(
     None
 }
 
-/// Adds an operation and all that it may owe its legality to, and they theirs; nothing if those are many.
+/// Adds an operation to `near`, together with all writes that it transitively may depend on. Adds
+/// nothing if there are too many of them.
 fn add_with_sources(
     first: usize,
     count: usize,
@@ -201,8 +214,8 @@ fn add_with_sources(
     near.append(&mut added);
 }
 
-/// The positions in `part` that stay when those in `gone` are taken out, and what may owe its
-/// legality to them; if `part` is legal, so is what stays.
+/// Removes the range `gone` from `part`, together with every operation whose legality may depend on
+/// a removed one, and returns the remaining positions. If `part` is legal, so is the rest.
 #[must_use]
 pub fn without<M: Model>(
     part: &[Operation<M::Action>],
@@ -213,7 +226,7 @@ pub fn without<M: Model>(
     rest(&all(&model, part.len()), gone, &model, &|| true).unwrap_or_default()
 }
 
-/// The same; nothing if there is no time left.
+/// Like `without`, but returns `None` if time runs out.
 fn rest(
     part: &[ErasedOperation],
     gone: Range<usize>,
@@ -242,9 +255,9 @@ fn rest(
     Some(rest)
 }
 
-/// Until when it may take.
+/// The time limit for shrinking.
 struct Limits {
-    /// Never if that is beyond what the clock can say.
+    /// The deadline, or `None` if it is too far away for the clock to represent.
     deadline: Option<Instant>,
 }
 
@@ -303,7 +316,8 @@ mod tests {
             history.push(put(round, 100 * i64_time(round)));
             history.push(get(round, 100 * i64_time(round) + 10));
         }
-        // Its write is far away, what overwrote it is near.
+        // Insert a stale read. The write that it saw is far away, and the writes that overwrote the
+        // value are close.
         history.insert(30_001, get(27, 100 * 15_000 + 5));
         let all: Vec<usize> = (0..history.len()).collect();
         let model = Typed::new(&history, &Cell);
@@ -314,8 +328,9 @@ mod tests {
         assert_eq!(kept.len(), 3, "{kept:?}");
     }
 
-    /// A refusal that does not tell what it found may owe itself to nearly every write; a write of
-    /// unknown outcome is known only through the operations that saw it.
+    /// Both are hard to shrink. A refusal that does not report the value it found may depend on
+    /// nearly every write, and a write of unknown outcome is known to have happened only through
+    /// the operations that saw it.
     #[test]
     fn a_violation_among_refusals_and_unknown_writes_is_shrunk_at_once() {
         for seed in 0..4 {

@@ -1,4 +1,5 @@
-//! Sorts for generic code. A sort by a closure is compiled again for each instance of the function around it.
+//! Sorting helpers that reduce the code size of generic callers. A sort that takes a closure would
+//! be compiled again for each instantiation of the surrounding function.
 
 /// Sorts by the first element, and keeps the order of equal ones.
 pub(crate) fn by_first<T>(pairs: &mut [(u64, T)]) {

@@ -1,15 +1,19 @@
 //! Checks a history while it is being recorded.
 //!
-//! Events go in as they happen; the verdict is that of [`check`](crate::check) on the whole, as soon as
-//! it can be known. What a pending operation will have seen is unknown, so the events of a key wait until
-//! the outcome of the oldest open operation on it is known, and are then searched in the order of
-//! time by the same code as offline, without rule 4, which asks when equal operations will return.
+//! Events are fed in as they happen. The verdict is the same as that of [`check`](crate::check) on
+//! the whole history, and is available as early as possible.
 //!
-//! Memory: the open operations, the events behind the oldest of them on each key, and the unknown
-//! operations, which may take effect at any later time. With an expiry the latter are forgotten, and the
-//! verdict is about histories in which nothing takes effect later than that.
+//! The result of an open operation is not known yet, so the events of a key are queued until the
+//! oldest open operation on that key completes. They are then searched in time order by the same
+//! code as offline. Rule 4 is turned off, because it needs to know when equal operations will
+//! return.
 //!
-//! A legal verdict comes without linearization: that would take memory for the whole history.
+//! The stream keeps in memory the open operations, the events after the oldest open operation on
+//! each key, and the operations of unknown outcome, which may take effect at any later time. If an
+//! expiry is set, operations of unknown outcome are forgotten after that time, and the verdict
+//! assumes that none of them takes effect later.
+//!
+//! A legal verdict does not include a linearization, which would need memory for the whole history.
 
 mod key_search;
 
@@ -27,27 +31,27 @@ use key_search::{KeySearch, Stop};
 pub enum StreamVerdict<M: Model> {
     /// Everything decided so far is legal.
     Legal,
-    /// No order survives this return.
+    /// No order survives the return of an operation.
     Illegal {
         /// The key.
         key: M::Key,
         /// The index of the operation: the line given with its invocation.
         index: usize,
-        /// The states possible just before.
+        /// The states that were possible just before the operation returned.
         states: Vec<M::State>,
     },
-    /// A key was too hard.
+    /// The search on one key exceeded its limits.
     Undecided {
         /// The key.
         key: M::Key,
         /// The index of the operation whose return could not be decided.
         index: usize,
-        /// What was short.
+        /// The resource that ran out.
         reason: Shortage,
     },
 }
 
-/// What a stream keeps.
+/// Counts of the items that a stream currently holds in memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamLoad {
     /// Operations that have been invoked and not returned.
@@ -58,7 +62,7 @@ pub struct StreamLoad {
     pub unknown: usize,
 }
 
-/// A check while the history goes on.
+/// A linearizability check that runs while the history is being recorded.
 pub struct Stream<M: Model + Clone> {
     model: M,
     expiry: Option<u64>,
@@ -78,7 +82,7 @@ struct Waiting<A> {
     slot: Option<usize>,
 }
 
-/// What became of an operation.
+/// The outcome of an operation, as far as it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Open,
@@ -87,32 +91,34 @@ enum Outcome {
     Failed,
 }
 
-/// An event that waits.
+/// An event that is queued for the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Due {
     Call(u64),
     Return(u64, u64),
 }
 
-/// The search on one key, with what waits for it.
+/// The search on one key, and its queue of events.
 struct Lane<M: Model> {
     key: M::Key,
-    /// Operations by number, from `first` on; those that have been searched to the end are gone.
+    /// The operations, indexed by their number minus `first`. An operation is removed once the
+    /// search has processed its last event.
     operations: VecDeque<Option<Waiting<M::Action>>>,
     first: u64,
     due: VecDeque<Due>,
     search: Room<M>,
 }
 
-/// Few operations on one key are pending at once; the search is faster if it has room for no more.
+/// A search of one of two widths. Usually few operations on a key are pending at once, and the
+/// narrower search is faster.
 enum Room<M: Model> {
     /// A search with room for 64 open operations.
     Usual(Box<KeySearch<M, 1>>),
-    /// A search with room for 256.
+    /// A search with room for 256 open operations.
     Wide(Box<KeySearch<M, 4>>),
 }
 
-/// The same call to whichever search there is.
+/// Evaluates the same expression on either variant of `Room`.
 macro_rules! searched {
     ($room:expr, $search:ident => $call:expr) => {
         match $room {
@@ -123,8 +129,8 @@ macro_rules! searched {
 }
 
 impl<M: Model + Clone> Stream<M> {
-    /// A stream before its first event. With an expiry, an operation whose outcome is unknown
-    /// takes effect at most that long after its invocation, or never.
+    /// Creates an empty stream. If `expiry` is set, an operation of unknown outcome is assumed to
+    /// take effect at most that long after its invocation, or never.
     #[must_use]
     pub fn new(model: M, expiry: Option<u64>) -> Self {
         Self {
@@ -138,10 +144,10 @@ impl<M: Model + Clone> Stream<M> {
         }
     }
 
-    /// Takes the next event; `line` names the operation, if it is an invocation.
+    /// Processes the next event. For an invocation, `line` becomes the operation's index.
     ///
     /// # Errors
-    /// When no client could have done that; see [`EventError`].
+    /// Fails if no client could have produced this sequence of events. See [`EventError`].
     pub fn event(
         &mut self,
         process: u64,
@@ -178,13 +184,13 @@ impl<M: Model + Clone> Stream<M> {
         Ok(())
     }
 
-    /// What is known so far. A verdict that is not legal is final.
+    /// Returns the verdict so far. Any verdict other than legal is final.
     #[must_use]
     pub const fn verdict(&self) -> &StreamVerdict<M> {
         &self.verdict
     }
 
-    /// What is kept now.
+    /// Returns how much the stream currently holds in memory.
     #[must_use]
     pub fn load(&self) -> StreamLoad {
         StreamLoad {
@@ -194,7 +200,8 @@ impl<M: Model + Clone> Stream<M> {
         }
     }
 
-    /// Ends the history: what is open now is unknown.
+    /// Ends the history and returns the final verdict. Operations that are still open get an
+    /// unknown outcome.
     #[must_use]
     pub fn finish(mut self) -> StreamVerdict<M> {
         for (key, number) in self.open.values() {
@@ -255,7 +262,8 @@ impl<M: Model + Clone> Lane<M> {
         let time = operation.invoked;
         let waiting = Waiting { operation, outcome: Outcome::Open, slot: None };
         self.operations.push_back(Some(waiting));
-        // Closed intervals that touch are concurrent: before returns at the same time.
+        // Closed intervals that touch are concurrent, so queue the call before any returns at the
+        // same time.
         let is_later = |due: &Due| !matches!(due, Due::Return(_, at) if *at == time);
         let place = self.due.iter().rposition(is_later).map_or(0, |last| last + 1);
         self.due.insert(place, Due::Call(number));
@@ -278,7 +286,8 @@ impl<M: Model + Clone> Lane<M> {
         }
     }
 
-    /// Searches all events that wait for nothing, and that happened before `now`.
+    /// Searches the queued events in order. Stops at the call of an operation that is still open,
+    /// or at a return that is not before `now`.
     fn advance(
         &mut self,
         now: Option<u64>,
@@ -336,7 +345,8 @@ impl<M: Model + Clone> Lane<M> {
         Ok(())
     }
 
-    /// Makes more room for an event that found none; any other reason to stop is a verdict.
+    /// Handles a search that has stopped. If it ran out of slots, widens it so that the event can
+    /// be retried. Any other reason becomes a verdict.
     fn go_on(&mut self, due: Due, stop: Stop<M::State>) -> Result<(), Box<StreamVerdict<M>>> {
         let key = self.key.clone();
         Err(Box::new(match stop {

@@ -10,12 +10,12 @@ use rustc_hash::FxHashMap;
 /// when a history is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Token {
-    /// A number that stands for itself.
+    /// An integer, stored directly.
     Number(i64),
-    /// The text of that index in the history's [`Names`].
+    /// The text with this index in the history's [`Names`].
     Text(u32),
-    /// Any value that no operation of the partition can tell from another. Only the search makes
-    /// it; it is in no history.
+    /// A placeholder for all values that no operation of the partition can tell apart. Only the
+    /// search creates it, and it never occurs in a history.
     Unobserved,
 }
 
@@ -40,7 +40,7 @@ impl Names {
     /// The token of a text; the same text always gets the same token.
     ///
     /// # Panics
-    /// Beyond `u32::MAX` distinct texts, which no machine can hold.
+    /// Panics if there are more than `u32::MAX` distinct texts, which would not fit in memory.
     pub fn token(&mut self, text: &str) -> Token {
         if let Some(index) = self.indexes.get(text) {
             return Token::Text(*index);
@@ -51,7 +51,8 @@ impl Names {
         Token::Text(index)
     }
 
-    /// The token of the value with this notation. It differs from that of a text that reads the same.
+    /// Returns the token of the value with this notation. It differs from the token of a text with
+    /// the same characters.
     pub(crate) fn token_of_notation(&mut self, notation: String) -> Token {
         Token::Text(*self.notations.entry(notation).or_insert_with_key(|notation| {
             self.texts.push(notation.clone());
@@ -68,7 +69,7 @@ impl Names {
         }
     }
 
-    /// A token as a person reads it.
+    /// Returns a wrapper that displays a token in human-readable form.
     #[must_use]
     pub fn show(&self, token: Token) -> Shown<'_> {
         Shown { names: self, token }
@@ -89,9 +90,10 @@ impl fmt::Display for Shown<'_> {
         match self.token {
             Token::Number(number) => write!(formatter, "{number}"),
             Token::Text(_) => match self.names.text(self.token).unwrap_or("(nameless)") {
-                // The text "7" is not the number 7.
+                // Quote a numeric text, so that the text "7" is not mistaken for the number 7.
                 text if text.parse::<i64>().is_ok() => write!(formatter, "{text:?}"),
-                // Corrupt bytes must stay visible, and must not reach a terminal.
+                // Escape control characters and quote outer white space, so that corrupt bytes are
+                // visible and cannot affect a terminal.
                 text if text.contains(char::is_control) || text.trim() != text => {
                     write!(formatter, "{text:?}")
                 }

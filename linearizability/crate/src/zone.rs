@@ -1,21 +1,27 @@
-//! Decides registers whose written values are distinct, in the time of a sort.
+//! The *zone check*, which decides register histories with distinct written values without a
+//! search, in the time that it takes to sort them.
 //!
-//! Source: Gibbons and Korach, "Testing shared memories" (1997), section 4 (zones), extended by
-//! compare-and-sets, unknown outcomes and the value before the first write. The lemma and its proof
-//! are in `linearizability/crate/src/zone/proof.md`; a test covers all histories of up to 5 operations.
+//! Source: Gibbons and Korach, "Testing shared memories" (1997), section 4 (zones), extended with
+//! compare-and-sets, unknown outcomes and the initial value. The lemma and its proof are in
+//! `linearizability/crate/src/zone/proof.md`. A test covers all histories of up to 5 operations.
 //!
-//! A *block* is a write with the reads of its value; a compare-and-set extends the block of the
-//! value it found. With distinct values, nothing of another block can take effect inside a block. For
-//! a block let `first` be the earliest return and `last` the latest invocation in it. Block A must
-//! come before block B exactly when `first` of A is before `last` of B; so the history is illegal
-//! exactly when two blocks must each come before the other, or a block contradicts itself.
+//! A *cluster* is a write together with the reads of its value. A *block* is a cluster, extended by
+//! the cluster of the compare-and-set that found its value, and so on. With distinct values, no
+//! operation of one block can take effect inside another block.
+//!
+//! For a block, let `first` be its earliest return and `last` its latest invocation. Block A must
+//! come before block B if and only if `first` of A is before `last` of B. The history is therefore
+//! illegal if and only if two blocks must each come before the other, or a block contradicts
+//! itself.
 //!
 //! # Beyond the class
-//! Some keys do not belong to the class: values written twice, reads of absence after a delete
-//! (which write of absence did they see?), refusals that do not tell the old value. Where leaving out
-//! such reads and conditions gives a history of the class (`Ease`), an illegal rest makes the whole
-//! illegal, and a linearization of the rest that happens to fit the whole makes it legal. Everything
-//! else is left to the [search](crate::search).
+//! The lemma does not cover a key that has a value written twice, a read of absence after a delete
+//! (which could have seen any write of absence), or a refusal that does not report the old value.
+//!
+//! If leaving out such reads and conditions gives a history that the lemma covers, the key is
+//! called *eased*. If the remaining operations are illegal, so is the whole key. If they have a
+//! linearization into which the omitted operations happen to fit, the whole key is legal. All other
+//! cases are left to the [search](crate::search).
 
 use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
@@ -33,26 +39,27 @@ use blocks::Blocks;
 pub(crate) use values::Mixer;
 use values::Values;
 
-/// No cluster.
+/// The marker for no cluster.
 const NONE: u32 = u32::MAX;
 
-/// What zones say about a key.
+/// The result of the zone check for one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// It is legal.
+    /// The key is legal.
     Legal,
-    /// It is illegal.
+    /// The key is illegal.
     Illegal,
-    /// What was left out decides; if not even a linearization of the rest fits, a search must.
+    /// Some operations or conditions were left out, and the rest is legal. If they do not fit into
+    /// the linearization of the rest, a search must decide.
     Eased,
-    /// It is not of the class.
+    /// The zone check does not apply to the key.
     Unsuitable,
 }
 
 /// One written value: the write, and the reads of it.
 #[derive(Clone, Copy, Debug)]
 struct Cluster {
-    /// The earliest return; the end of time if none returned.
+    /// The earliest return in the cluster, or `u64::MAX` if no operation returned.
     first: u64,
     /// The latest invocation.
     last: u64,
@@ -62,18 +69,20 @@ struct Cluster {
     key: u32,
     /// The cluster of the compare-and-set that found this value.
     next: u32,
-    /// What is known about it.
+    /// Whether the write happened, and whether it starts a block.
     status: Status,
 }
 
-/// What is known about a cluster.
+/// Whether a cluster's write is known to have happened, and whether the cluster starts a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     /// The outcome of the write is unknown, and the value was never read: it need not have happened.
     Unseen,
-    /// The write surely happened, and depends on nothing.
+    /// The write certainly happened, and does not depend on the previous value. The cluster starts
+    /// a block.
     Head,
-    /// It surely happened, as a compare-and-set; its block starts elsewhere.
+    /// The write certainly happened and is a compare-and-set, so the cluster continues another
+    /// cluster's block.
     Swap,
 }
 
@@ -81,16 +90,18 @@ enum Status {
 #[derive(Clone, Copy, Debug)]
 struct Swap {
     cluster: u32,
-    /// The cluster of the value that it found; [`NONE`] if that had not been met yet, or is absence.
+    /// The cluster of the value that the compare-and-set found. [`NONE`] if that value is absence,
+    /// or if its write had not been seen yet.
     found: u32,
 }
 
 /// What is known about a key.
 #[derive(Clone, Copy, Debug)]
 struct KeyState {
-    /// The latest invocation in the block of the value before the first write.
+    /// The latest invocation in the block of the initial value. While the sorted blocks are
+    /// scanned, it advances past each block.
     reach: u64,
-    /// The compare-and-set that found that value.
+    /// The cluster of the compare-and-set that found the initial value.
     next: u32,
     /// The earliest invocation of a delete.
     deleted: u64,
@@ -107,23 +118,26 @@ pub(crate) struct Zones<'a, M: Model> {
     values: Values,
     /// Compare-and-sets, in the order of the history.
     swaps: Vec<Swap>,
-    /// Reads of a value whose write had not been met yet, or long ago.
+    /// The positions of reads whose write could not be looked up yet, because it comes later in the
+    /// history or much earlier.
     early: Vec<u32>,
     /// Positions of operations that found absence.
     absences: Vec<u32>,
-    /// Keys and positions of operations that the class does not allow, and that change nothing.
+    /// The keys and positions of the read-only operations that were left out because the lemma does
+    /// not cover them.
     left_out: Vec<(u32, u32)>,
-    /// Whether reads are to be remembered with their cluster, for a linearization.
+    /// Whether each read is recorded with its cluster, which is needed to build a linearization.
     remembers: bool,
-    /// Cluster and position of each read that counts; [`NONE`] for the value before the first
-    /// write.
+    /// The cluster and the position of each read that is not left out. The cluster is [`NONE`] for
+    /// a read of the initial value.
     reads: Vec<(u32, u32)>,
 }
 
 impl<'a, M: Model> Zones<'a, M> {
     /// Sorts a history into blocks and decides each key.
     ///
-    /// Nothing if no key is of the class, or the memory does not allow it.
+    /// Returns `None` if the history does not look like one of registers, or if the memory limit is
+    /// too low.
     pub(crate) fn decide(
         history: &'a [Operation<M::Action>],
         model: &'a M,
@@ -134,7 +148,8 @@ impl<'a, M: Model> Zones<'a, M> {
         if !history.iter().take(64).any(|one| model.access(&one.action) != Access::Other) {
             return None;
         }
-        // Reported before allocating: the largest size of the tables, and a linearization.
+        // Before allocating, check that the tables at their largest, and a linearization, would fit
+        // in memory.
         let per_operation = if remembers { 128 } else { 64 };
         if !memory.has_room_for(history.len() * per_operation) {
             return None;
@@ -175,7 +190,7 @@ impl<'a, M: Model> Zones<'a, M> {
             + (self.reads.capacity() + self.left_out.capacity()) * size_of::<(u32, u32)>()
     }
 
-    /// One pass over the history.
+    /// Assigns the operations to clusters, in one pass over the history.
     fn read(&mut self) {
         let mut last: Option<(M::Key, u32)> = None;
         for (at, operation) in self.history.iter().enumerate() {
@@ -267,7 +282,7 @@ impl<'a, M: Model> Zones<'a, M> {
         self.cluster(at, operation, key, status);
     }
 
-    /// The cluster of a value, if its write has been met.
+    /// Returns the cluster of a value, if its write has already been seen.
     fn find(&self, key: u32, value: Token) -> Option<u32> {
         let key_of = |cluster: u32| self.clusters[cluster as usize].key;
         self.values.get(key, value, key_of, |cluster| {
@@ -276,8 +291,8 @@ impl<'a, M: Model> Zones<'a, M> {
         })
     }
 
-    /// Adds a read that surely happened to the cluster of its value; false if the write has not
-    /// been met yet.
+    /// Adds a read of known outcome to the cluster of its value. Returns false if that cluster
+    /// cannot be found yet.
     fn observe(
         &mut self,
         at: u32,
@@ -328,7 +343,8 @@ impl<'a, M: Model> Zones<'a, M> {
         });
     }
 
-    /// Reads whose writes stood behind them in the slice, or too far before them, or nowhere.
+    /// Resolves the reads whose write was not found in the first pass. If the write does not exist
+    /// at all, the key is illegal.
     fn settle_early(&mut self) {
         for at in std::mem::take(&mut self.early) {
             let operation = &self.history[at as usize];
@@ -340,8 +356,9 @@ impl<'a, M: Model> Zones<'a, M> {
         }
     }
 
-    /// Absence was there before the first write, and after each delete. A read that returned before the
-    /// first delete was invoked saw the first; for other reads it is ambiguous.
+    /// Resolves the reads of absence. A key is absent before its first write and after each delete.
+    /// A read that returned before the first delete was invoked must have seen the initial absence.
+    /// Any other read is ambiguous, and is left out.
     fn settle_absences(&mut self) {
         for at in std::mem::take(&mut self.absences) {
             let operation = &self.history[at as usize];
@@ -382,8 +399,8 @@ impl<'a, M: Model> Zones<'a, M> {
         }
     }
 
-    /// Links a compare-and-set to the cluster of the value it found; nothing if there is none, or
-    /// if that value is absence.
+    /// Links a compare-and-set to the cluster of the value that it found, and returns that cluster.
+    /// Returns `None` if there is no such cluster, or if the value is absence.
     fn link(&mut self, Swap { cluster: number, mut found }: Swap) -> Option<u32> {
         let Cluster { write, key, .. } = self.clusters[number as usize];
         if found == NONE {
@@ -393,7 +410,8 @@ impl<'a, M: Model> Zones<'a, M> {
                 return None;
             };
             let Some(from) = from else {
-                // From absence: before the first write, or after some delete.
+                // The compare-and-set found absence, which is either the initial value or the
+                // result of a delete.
                 if state.deleted == u64::MAX
                     || operation.returned.is_some_and(|returned| returned < state.deleted)
                 {
@@ -429,24 +447,24 @@ pub(crate) struct Decided<'a, M: Model> {
 }
 
 impl<M: Model> Decided<'_, M> {
-    /// Whether every key is legal, nothing left out.
+    /// Returns whether every key is legal without any operation having been left out.
     pub(crate) fn is_legal(&self) -> bool {
         self.zones.states.iter().all(|state| state.finding == Finding::Legal)
     }
 
-    /// Whether no key is of the class.
+    /// Returns whether the zone check applies to no key.
     pub(crate) fn is_of_no_use(&self) -> bool {
         self.zones.states.iter().all(|state| state.finding == Finding::Unsuitable)
     }
 
-    /// Whether every key is legal, what was left out fits included: after
-    /// [`linearize`](Self::linearize).
+    /// Returns whether every key is legal, including the operations that were left out. Call this
+    /// only after [`linearize`](Self::linearize).
     pub(crate) fn all_fit(&self) -> bool {
         let fits = |state: &KeyState| matches!(state.finding, Finding::Legal | Finding::Eased);
         self.zones.states.iter().all(fits)
     }
 
-    /// The least key that is illegal.
+    /// Returns the smallest illegal key.
     pub(crate) fn illegal(&self) -> Option<&M::Key> {
         let states = &self.zones.states;
         let illegal = self
@@ -464,14 +482,14 @@ impl<M: Model> Decided<'_, M> {
 }
 
 impl KeyState {
-    /// The key is illegal, if it is of the class.
+    /// Marks the key as illegal, unless the zone check does not apply to it.
     fn refute(&mut self) {
         if self.finding != Finding::Unsuitable {
             self.finding = Finding::Illegal;
         }
     }
 
-    /// Something about the key was left out.
+    /// Records that an operation or a condition on the key was left out.
     fn ease(&mut self) {
         if self.finding == Finding::Legal {
             self.finding = Finding::Eased;

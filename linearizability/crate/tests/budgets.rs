@@ -1,4 +1,5 @@
-//! What a check may cost: steps, memory, threads; and what it says when it had too little.
+//! Tests the budgets of a check (steps, memory and threads), and what the check reports when a
+//! budget runs out.
 
 use std::num::NonZeroUsize;
 

@@ -10,7 +10,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-/// A write has its position as its value. A read has the position of the write that it returned.
+/// A read or a write. The value of a write is its position, and the `source` of a read is the
+/// position of the write that it returned.
 #[derive(Clone, Copy, Debug)]
 struct Deed {
     process: usize,
@@ -34,7 +35,8 @@ fn histories() -> impl Strategy<Value = Vec<Deed>> {
     )
 }
 
-/// Whether some order of all deeds respects their dependencies, and gives each of `reads` the last write in its past.
+/// Returns whether some order of all operations respects their dependencies, and makes each of
+/// `reads` return the last write in its causal past.
 fn has_order(deeds: &[Deed], past: &[u32], reads: &[usize], order: &mut Vec<usize>) -> bool {
     if order.len() == deeds.len() {
         return reads.iter().all(|&read| {
@@ -53,7 +55,8 @@ fn has_order(deeds: &[Deed], past: &[u32], reads: &[usize], order: &mut Vec<usiz
     })
 }
 
-/// Whether each read has an order of its own, and whether one order serves all.
+/// Decides both levels by their definitions: whether each read has some order that explains it
+/// (causal), and whether a single order explains all reads (causal+).
 fn by_definition(deeds: &[Deed]) -> [bool; 2] {
     let mut past = vec![0_u32; deeds.len()];
     for at in (0..deeds.len()).cycle().take(deeds.len() * deeds.len()) {
@@ -66,7 +69,8 @@ fn by_definition(deeds: &[Deed]) -> [bool; 2] {
     [reads.chunks(1).all(fits), fits(&reads)]
 }
 
-/// All times are equal, so only the sessions order the operations.
+/// Formats the operations as JSON lines. All times are equal, so only the sessions order the
+/// operations.
 fn lines(deeds: &[Deed]) -> String {
     let pair = |(at, &Deed { process, key, is_write, source }): (usize, &Deed)| {
         let (f, value) = if is_write { ("write", Some(at)) } else { ("read", source) };

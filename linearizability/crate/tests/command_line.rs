@@ -1,5 +1,5 @@
-//! The binary: verdicts, exit codes, the JSON document, and what it says about files that are no
-//! histories.
+//! Tests the binary's verdicts, exit codes and JSON document, and its error messages for files that
+//! are not histories.
 
 use std::fs;
 use std::io::Write as _;
@@ -127,10 +127,12 @@ fn the_json_document_has_every_field() {
 
 #[test]
 fn without_time_a_verdict_is_undecided_and_exit_3() {
-    // Ambiguous values, all concurrent: far more work than fits in no time at all.
+    // All operations are concurrent and their values repeat, so the check cannot finish with a
+    // timeout of zero.
     let mut history = String::new();
     for (kind, time) in [("invoke", 0), ("ok", 1)] {
-        // Of two keys, so that no quick search answers first.
+        // Add a second key, so that the quick search for a single register does not decide the
+        // history.
         let line = r#""f":"put","key":"other","value":1"#;
         let event = format!("{{\"process\":99,\"type\":\"{kind}\",{line},\"time\":{time}}}\n");
         history.push_str(&event);
@@ -151,7 +153,8 @@ fn without_time_a_verdict_is_undecided_and_exit_3() {
     let out = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(3), "{out}");
     assert!(out.contains("undecided"), "{out}");
-    // Where it was, it says only if it gets to that in two milliseconds; `tests/budgets.rs` asks for it.
+    // The check reports its position only if it gets that far within two milliseconds, so that is
+    // tested in `tests/budgets.rs` instead.
     assert!(out.contains("time ran out"), "{out}");
 }
 
@@ -352,7 +355,8 @@ fn a_byte_order_mark_is_no_part_of_the_text() {
     assert!(out.starts_with("-  item  6 operations"), "{out}");
 }
 
-/// The exit code and what stands on standard error when standard output goes to `stdout`.
+/// Runs `check` with its standard output sent to `stdout`. Returns the exit code and the text on
+/// standard error.
 fn check_into(stdout: Stdio, arguments: &[&str], input: &str) -> (Option<i32>, String) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_lincheck"))
         .args(["check", "--model", "item", "-"])
@@ -470,7 +474,7 @@ fn nobody_waits_longer_for_an_input_that_never_ends() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // Held open until the child has ended.
+        // Keep standard input open until the child has exited.
         let mut input = child.stdin.take().unwrap();
         input.write_all(LEGAL.as_bytes()).unwrap();
         let output = child.wait_with_output().unwrap();

@@ -1,4 +1,4 @@
-//! The other things that the binary does: models and levels found out or given, reports, pages,
+//! Tests the binary's other features: detected and explicit models and levels, reports, pages,
 //! conversion, generation, and the recipe for a CI job.
 
 use std::fs;
@@ -37,7 +37,8 @@ impl Directory {
     }
 }
 
-/// One operation after the other, each by process 0 unless it begins with another number.
+/// Builds a history of sequential operations. Each belongs to process 0, unless it is prefixed with
+/// another process number and `|`.
 fn history(operations: &[&str]) -> String {
     let mut lines = String::new();
     for (time, operation) in operations.iter().enumerate() {
@@ -99,7 +100,7 @@ fn every_model_is_found_out_and_judged() {
         let out = text(&output.stdout) + &text(&output.stderr);
         assert_eq!(output.status.code(), Some(expected), "{model}: {out}");
         assert!(out.contains(&format!("  {model}  2 operations")), "{out}");
-        // Given by name it is the same, and so is its binary form.
+        // The verdict is the same for the binary form of the file, with the model given explicitly.
         let binary = directory.path("binary");
         assert!(lincheck(&["convert", "--to", "binary", &file, &binary]).status.success());
         let again = lincheck(&["check", "--model", model, "--format", "binary", &binary]);
@@ -110,7 +111,8 @@ fn every_model_is_found_out_and_judged() {
 #[test]
 fn each_level_has_its_own_verdict() {
     let directory = Directory::new();
-    // Process 1 reads an old value: stale in real time, fine in its own order.
+    // Process 1 reads an old value. This violates real-time order, but not the order of any
+    // process.
     let stale = history(&[
         r#""f":"write","value":1"#,
         r#""f":"write","value":2"#,
@@ -279,7 +281,8 @@ fn a_stream_is_judged_as_it_comes() {
     let directory = Directory::new();
     let operations =
         [r#""f":"write","value":1"#, r#""f":"write","value":2"#, r#"1|"f":"read">"value":1"#];
-    // Known once nothing can have been invoked at the time of the return any more.
+    // The violation is only certain once a later event shows that no other operation was invoked at
+    // the time of the read's return.
     let later = [&operations[..], &[r#""f":"write","value":3"#]].concat();
     let stale = history(&later) + "this is never read\n";
     let legal = directory.file("legal", &history(&operations[..2]));

@@ -1,5 +1,5 @@
-//! Convergence against its definition: every order of the writes, and for each final read every
-//! choice of those whose outcome is unknown.
+//! Compares the convergence check with its definition, by trying every order of the writes and, for
+//! each final read, every subset of the writes of unknown outcome.
 
 use std::collections::BTreeSet;
 
@@ -12,16 +12,17 @@ type Values = BTreeSet<Token>;
 
 /// An operation, as the oracle understands it.
 enum Meaning {
-    /// Saw these.
+    /// A read that saw these values.
     Read(Values),
-    /// Takes these away and adds those. What it takes must have been written before it if
-    /// `had_read`.
+    /// A write that removes `takes` (or all values, if `everything` is set) and adds `adds`. If
+    /// `had_read` is set, the values in `takes` must have been written before it.
     Write { takes: Values, everything: bool, adds: Option<Token>, had_read: bool },
 }
 
 trait Meant: Converge + Clone + std::fmt::Debug {
     fn meaning(&self) -> Meaning;
-    /// Any operation; `before` are the values that others began to write earlier.
+    /// Returns a random operation. `before` holds the values that earlier operations have begun to
+    /// write.
     fn any(random: &mut Random, fresh: Token, before: &[Token]) -> Self;
     fn read(seen: Values) -> Self;
 }
@@ -108,8 +109,8 @@ impl Meant for SiblingAction {
     }
 }
 
-/// Two to five writes, then one to three reads, mostly of what some of the writes leave in some
-/// order. `distinct` if every fresh value is another.
+/// Generates two to five writes, followed by one to three reads. Most reads return the result of
+/// some of the writes in some order. If `distinct` is set, every write has a different value.
 fn history<A: Meant>(random: &mut Random, distinct: bool) -> Vec<Operation<A>> {
     let mut now = 1;
     let mut operations = Vec::new();
@@ -162,7 +163,7 @@ fn outcome<'a, A: Meant + 'a>(writes: impl Iterator<Item = &'a Operation<A>>) ->
     values
 }
 
-/// What the definition says; `None` without a final read.
+/// Decides convergence by its definition. Returns `None` if there is no final read.
 fn converged<A: Meant>(history: &[Operation<A>]) -> Option<bool> {
     let is_read = |it: &&Operation<A>| matches!(it.action.meaning(), Meaning::Read(_));
     let (reads, writes): (Vec<&Operation<A>>, Vec<_>) = history.iter().partition(is_read);
@@ -226,7 +227,8 @@ fn may_come<A: Meant>(writes: &[&Operation<A>], order: &[usize], next: usize) ->
     !too_early && takes.is_subset(&before)
 }
 
-/// Whether some of the unknown writes make a read see what it saw.
+/// Returns whether the acknowledged writes and some subset of the unknown ones, applied in `order`,
+/// produce the read's result.
 fn explained<A: Meant>(writes: &[&Operation<A>], order: &[usize], read: &Operation<A>) -> bool {
     let Meaning::Read(seen) = read.action.meaning() else { unreachable!() };
     (0..1_u32 << writes.len()).any(|chosen| {
@@ -239,7 +241,8 @@ fn explained<A: Meant>(writes: &[&Operation<A>], order: &[usize], read: &Operati
     })
 }
 
-/// Compares many histories; with values that are put twice, siblings may be let pass.
+/// Compares the check with the oracle on many random histories. For siblings with a value that is
+/// put twice, the check may accept an illegal history.
 fn compare<A: Meant>(seed: u64, is_exact: impl Fn(&[Operation<A>]) -> bool) {
     let cases: u64 =
         std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000);

@@ -1,4 +1,5 @@
-//! What an explanation claims about values is checked against trying every order of the whole history.
+//! Verifies the claims that explanations make about values, by trying every order of the whole
+//! history.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +47,8 @@ fn word(value: Option<Token>) -> String {
     value.map_or("nil".to_owned(), |it| Names::default().show(it).to_string())
 }
 
-/// The values that a read beside `failing` could have returned, by what is known at its return.
+/// Returns the values that a read with the same interval as `failing` could have returned, given
+/// the history up to that return.
 fn possible(history: &[Call], failing: &Call) -> BTreeSet<String> {
     let end = failing.returned.unwrap();
     let cut = history.iter().filter(|it| it.invoked <= end).map(|it| Operation {
@@ -139,7 +141,7 @@ fn every_claim_about_values_holds_in_the_whole_history() {
                 of_overwrites += 1;
             }
         }
-        // Without the whole history, an explanation says what it speaks of.
+        // An explanation of an excerpt must not make claims about the whole history.
         let part = counterexample.operations(history);
         let alone = explain(&part, &[], &Cell, &formatter, &Budget::unlimited()).unwrap().prose;
         assert!(!alone.contains("whole history") && !alone.contains("never written"), "{alone}");

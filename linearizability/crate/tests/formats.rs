@@ -1,5 +1,6 @@
-//! Files: every format with every model it can hold, converted back and forth; and damaged in every
-//! way, which must be an error that names a line, never a panic.
+//! Tests every file format with every model that it can hold, and conversions between the formats.
+//! Also damages the files in many ways, which must cause an error that names a line and never a
+//! panic.
 
 use std::fs;
 use std::path::PathBuf;
@@ -113,7 +114,7 @@ fn what_was_converted_is_taken_by_the_same_models() {
     }
 }
 
-/// Reads with every model. Returns how many accepted it.
+/// Tries to read a file with every model, and returns how many of them accepted it.
 fn read_all(bytes: &[u8]) -> usize {
     let Some(format) = Format::detect(bytes) else { return 0 };
     let mut accepted = 0;
@@ -176,7 +177,7 @@ fn formats_are_told_apart_by_content() {
     assert_eq!(Format::detect(&[0xFF, 0xFE, 0]), None);
 }
 
-/// Release 28a16aad converted the JSON lines into the binary file.
+/// The binary file was produced from the JSON lines by release 28a16aad.
 #[test]
 fn a_binary_history_of_version_1_is_read() {
     let expected = all_entries(include_bytes!("data/released/every-kind-of-value.jsonl")).unwrap();
@@ -193,7 +194,8 @@ fn conversion_keeps_every_entry() {
         let entries = all_entries(&file).unwrap();
         assert!(!entries.is_empty());
         assert_eq!(all_entries(&as_binary(&entries)).unwrap(), entries);
-        // JSON has no keywords: what they become is kept from then on.
+        // JSON has no keywords, so the first conversion turns them into strings. Further
+        // conversions change nothing.
         let json = all_entries(&as_json_lines(&entries)).unwrap();
         assert_eq!(all_entries(&as_json_lines(&json)).unwrap(), json);
         assert_eq!(json.len(), entries.len());
@@ -259,7 +261,7 @@ fn no_damage_makes_a_reader_panic() {
                 3 => file.insert(at, byte),
                 4 if !file.is_empty() => drop(file.remove(at)),
                 5 => {
-                    // A piece of another file, or of this one.
+                    // Insert a random piece of any file in the corpus.
                     let other = &corpus[pick(&mut random, corpus.len())];
                     let from = pick(&mut random, other.len());
                     let to = (from + pick(&mut random, 60)).min(other.len());

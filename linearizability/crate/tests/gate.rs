@@ -1,5 +1,5 @@
-//! A pass means something: the binary on histories that a careless check would let through, and on sound
-//! ones that it would reject.
+//! Tests that a pass is meaningful. Runs the binary on bad histories that a careless checker would
+//! accept, and on good ones that it would reject.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -18,7 +18,8 @@ fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
     );
 }
 
-/// Events from `process f value invoked returned`, separated by `|`. A read's value is its result.
+/// Builds events from operations of the form `process f value invoked returned`, separated by `|`.
+/// The value of a read is its result.
 fn events(operations: &str) -> Vec<Value> {
     let mut events = Vec::new();
     for operation in operations.split('|') {
@@ -229,7 +230,8 @@ fn the_layout_of_json_does_not_change_the_verdict() {
 
 #[test]
 fn readings_that_disagree_name_the_option_that_settles_them() {
-    // Equal times of two clients, and times that step back between interleaved clients.
+    // In the first case, two clients have equal times. In the others, the times go backward between
+    // interleaved clients.
     for (operations, by_time, by_lines) in [
         ("0 write 1 5 5|1 read null 5 5", 0, 1),
         ("0 write 1 1 2|1 read 1 7 8|0 write 2 3 4", 1, 0),

@@ -1,11 +1,11 @@
-//! Histories too large for a brute-force oracle, but legal by construction; and the same with one
-//! stale read planted.
+//! Tests histories that are too large for a brute-force oracle but are legal by construction, and
+//! the same histories with one planted stale read.
 
 use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::replay::replay;
 use lincheck::{Budget, Cell, CellAction, CellCall, Operation, Token, Verdict, check};
 
-/// Enough for each history here; a checker that explodes is noticed.
+/// A step limit that is enough for every history here, but catches a search that explodes.
 const STEPS_MAX: u64 = 30_000_000;
 
 fn shapes() -> Vec<Shape> {
@@ -42,8 +42,8 @@ fn what_was_executed_is_legal() {
     }
 }
 
-/// Makes a read that surely happened return the value of another that returned before an
-/// overwriting put was invoked and done: certainly stale, as values are distinct.
+/// Makes a read of known outcome return the value of a put that had been overwritten by another put
+/// before the read began. Values are distinct, so the read is certainly stale.
 fn plant_stale_read(history: &mut [Operation<CellAction>], random: &mut Random) -> Option<usize> {
     let written = |operation: &Operation<CellAction>| match operation.action.call {
         CellCall::Put { value } if operation.is_known() => Some(value),

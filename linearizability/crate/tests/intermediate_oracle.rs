@@ -1,5 +1,5 @@
-//! The levels between read committed and snapshot isolation against trying every order of commits, on
-//! small random histories of lists and registers.
+//! Compares the checks of the levels between read committed and snapshot isolation with an oracle
+//! that tries every order of commits. Uses small random histories of lists and registers.
 
 use std::fmt::Write as _;
 
@@ -96,7 +96,8 @@ fn atomic_views_agree_with_every_order_of_commits() {
 
 #[test]
 fn each_level_forbids_its_own_anomalies_of_lists() {
-    // The first anomaly at cursor stability, monotonic atomic view and read atomic.
+    // Each case gives a history, and the first anomaly expected at cursor stability, monotonic
+    // atomic view and read atomic.
     let cases = [
         (
             "[:append :x 1] [:append :y 1]|[:r :x [1]] [:r :y []]",

@@ -1,5 +1,6 @@
-//! Every isolation level against trying every execution, on small random histories of lists, registers
-//! and registers with version numbers. The oracle knows no dependencies and no cycles.
+//! Compares the check of every isolation level with an oracle that tries every execution. Uses
+//! small random histories of lists, registers, and registers with version numbers. The oracle does
+//! not use dependencies or cycles.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -23,7 +24,8 @@ enum Kind {
     Versioned,
 }
 
-/// Values are distinct, and are their own version numbers. A read has all that was written.
+/// A step of a transaction. Values are distinct, and double as version numbers. A read holds all
+/// values that had been written to its key.
 #[derive(Clone, Debug)]
 enum Step {
     Write(usize, u64),
@@ -45,7 +47,8 @@ fn pick(random: &mut Random, bound: usize) -> usize {
     usize::try_from(random.below(bound as u64)).unwrap()
 }
 
-/// What a store with weak isolation might answer: reads see old, uncommitted or aborted states.
+/// Generates a history that a store with weak isolation might produce, in which reads may see old,
+/// uncommitted or aborted states.
 fn generate(random: &mut Random) -> Vec<Transaction> {
     let mut history: Vec<Transaction> = Vec::new();
     let count = 2 + pick(random, 5);
@@ -251,7 +254,8 @@ impl Oracle<'_> {
         })
     }
 
-    /// `started` has, for each transaction that has started, how many states there were by then.
+    /// Searches for a valid execution. For each transaction that has started, `started` holds the
+    /// number of committed states that existed at that time.
     fn search(
         &self,
         started: &mut [Option<usize>],
@@ -381,8 +385,8 @@ fn versioned_registers_agree_with_every_execution() {
     compare(Kind::Versioned);
 }
 
-/// Too many for the oracle, but serializable by construction. Real time says nothing about the order, so
-/// the solver guesses wrong and has to backtrack.
+/// These histories are too large for the oracle, but serializable by construction. Real time gives
+/// no hint of the order, so the solver guesses wrong and has to backtrack.
 #[test]
 fn a_shuffled_serial_execution_is_found_again() {
     let mut random = Random(35);
@@ -423,7 +427,8 @@ fn a_long_run_of_a_snapshot_store_has_snapshot_isolation_and_no_more() {
 
 #[test]
 fn each_anomaly_has_elles_name_and_its_weakest_level() {
-    // Completions only, as in Elle's examples: `type process steps`, separated by `|`.
+    // The histories have only completions, as in Elle's examples. Each has the form
+    // `type process steps`, and they are separated by `|`.
     let cases = [
         ("garbage-read", "read-uncommitted", "ok 0 [:r :x [9]]"),
         ("duplicate-elements", "read-uncommitted", "ok 0 [:append :x 1]|ok 1 [:r :x [1 1]]"),

@@ -1,4 +1,5 @@
-//! What the binary infers about a Jepsen history: its format, model, level, keys and assumptions.
+//! Tests what the binary infers about a Jepsen history: its format, model, level, keys and
+//! assumptions.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,7 +8,7 @@ use serde_json::Value;
 
 use crate::jepsen_files::{run, run_on};
 
-/// EDN events from `process type f value`, separated by `|`.
+/// Builds EDN events from entries of the form `process type f value`, separated by `|`.
 fn edn(events: &str) -> String {
     let mut text = String::new();
     for event in events.split('|') {
@@ -38,7 +39,7 @@ fn check_run(history: &str, test_map: &str) -> (i32, String) {
 
 #[test]
 fn a_set_with_several_or_final_reads_is_checked_as_set_full() {
-    // The read that began last lacks an element, and the one that returned last does not.
+    // The read that began last lacks an element, but the read that returned last contains it.
     let history = edn("0 invoke add 1|0 ok add 1|0 invoke add 2|0 ok add 2
         |1 invoke read nil|2 invoke read nil|2 ok read [1]|1 ok read [1 2]");
     assert_output(run_on(&["check"], history), 1, "  set-full  ");
@@ -104,7 +105,7 @@ fn independent_keys_survive_bare_reads_and_errors_in_the_place_of_values() {
             assert_output(run_on(&["check"], history), code, says);
         }
     }
-    // Nothing shows a key here, so the register may hold pairs.
+    // No operation shows that the pairs hold keys, so the register may hold pairs as its values.
     let history = edn(&format!("{writes}|0 invoke read nil|0 ok read [1 2]"));
     assert_output(run_on(&["check"], &history), 3, "with --pairs values the history is illegal");
     assert_output(run_on(&["check", "--pairs", "values"], &history), 1, "read -> [1,2]");

@@ -1,4 +1,4 @@
-//! Files as Jepsen, Knossos, Elle, elle-cli and Maelstrom write them, given to the binary.
+//! Runs the binary on files as Jepsen, Knossos, Elle, elle-cli and Maelstrom write them.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -40,7 +40,7 @@ fn every_case_has_its_verdict() {
             let (found, printed) = run(arguments, &file);
             assert!(found == code && printed.contains(says), "{row}: {printed}");
         }
-        // Another format does not change what the history means.
+        // Converting the file to another format must not change the verdict.
         for format in ["json-lines", "binary"] {
             assert_eq!(
                 run(&["convert", "--to", format, file.to_str().unwrap()], converted.path()).0,
@@ -55,8 +55,9 @@ fn every_case_has_its_verdict() {
     }
 }
 
-/// Operations one after the other, each `f invoked completed`, separated by `|`; `=` repeats the value.
-/// With a key, every value is `[key value]`.
+/// Builds sequential operations from entries of the form `f invoked completed`, separated by `|`. A
+/// completed value of `=` repeats the invoked one. If `key` is given, every value is wrapped as
+/// `[key value]`.
 fn events(operations: &str, key: Option<u8>) -> Vec<(usize, &'static str, String, Value)> {
     let mut events = Vec::new();
     for (process, operation) in operations.split('|').enumerate() {
@@ -145,7 +146,8 @@ fn notations(events: &[(usize, &str, String, Value)]) -> Vec<Vec<u8>> {
 
 #[test]
 fn every_workload_is_recognised_in_every_notation_with_and_without_independent_keys() {
-    // The model, and operations whose `?` is first a right answer and then a wrong one.
+    // Each case gives the model, the operations, and a correct and an incorrect result to
+    // substitute for `?`.
     let cases = [
         ("cas-register", "write 1 =|cas [1,2] =|read null ?", "2", "1"),
         ("mutex", "acquire null =|release null =|? null =", "acquire", "release"),
@@ -196,7 +198,8 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
             let directory = tempfile::tempdir().unwrap();
             let independent = [events(&good, Some(7)), events(&last, Some(8))].concat();
             let mut files = notations(&events(&last, None));
-            // With independent keys, the same operations are those of a multi-register.
+            // With independent keys, the operations of long-fork would be detected as a
+            // multi-register.
             if model != "long-fork" {
                 files.extend(notations(&independent));
             }

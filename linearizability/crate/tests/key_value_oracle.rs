@@ -1,5 +1,6 @@
-//! The key-value model against a brute-force oracle: appends, puts, deletes and
-//! compare-and-sets of few texts, unknown outcomes, equal times. Here an operation can be hidden by a put but not by an append.
+//! Compares the key-value model with a brute-force oracle. The histories have appends, puts,
+//! deletes and compare-and-sets of a few strings, with unknown outcomes and equal times. In this
+//! model, a put can hide another operation, but an append cannot.
 
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ fn is_legal(history: &[Operation<KeyValueAction>], taken: &mut Vec<bool>, text: 
 
 type Draw = (u64, u64, u64, u8, u8, u8, u8);
 
-/// Executes the draws at their points; some gets lie.
+/// Executes the drawn operations at their linearization points, and makes some gets return wrong
+/// results.
 fn history(draws: &[Draw]) -> Vec<Operation<KeyValueAction>> {
     let mut order: Vec<usize> = (0..draws.len()).collect();
     order.sort_by_key(|at| draws[*at].0 + draws[*at].1.min(draws[*at].2));
@@ -130,7 +132,8 @@ fn a_hidden_append_is_not_used_up_for_an_equal_one_that_must_be() {
     };
     let append = || KeyValueCall::Append { value: "a".into() };
     let get = || KeyValueCall::Get { seen: "ba".into() };
-    // Only the append after the put shows; the one before it may still be going on.
+    // The gets show only one append after the put. The other append must be placed before the put,
+    // although it is still pending.
     let history = [
         at(0, append(), 0, 30),
         at(1, KeyValueCall::Put { value: "b".into() }, 0, 10),

@@ -1,5 +1,5 @@
-//! Sequential consistency, session guarantees and convergence: against trying every order, and by
-//! the example from which each has its name.
+//! Tests sequential consistency, the session guarantees and convergence, both against oracles that
+//! try every order and with the classic example of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ fn token(number: u64) -> Token {
     Token::from(number.cast_signed())
 }
 
-/// Three processes with a few operations on two cells, some at the same time: those of one process
-/// come in the order of the list. What reads see comes from anywhere.
+/// Generates a few operations of three processes on two cells. Some have equal times, and those of
+/// one process are ordered as in the list. A read may return any value that was written.
 fn cells(random: &mut Random, distinct: bool) -> Vec<Operation<CellAction>> {
     let mut now = 0;
     let mut written = vec![None];
@@ -98,7 +98,7 @@ fn sequential_agrees_with_trying_every_order() {
     assert!(illegal >= cases() * 3 / 10 && illegal <= cases() * 7 / 10, "{illegal}");
 }
 
-/// Whether some order of the values of each key has what is asked, by trying every order.
+/// Tries every order of each key's values, and returns whether some order satisfies the guarantees.
 fn has_guarantees(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> bool {
     let keys: BTreeSet<Token> = history.iter().map(|operation| operation.action.key).collect();
     keys.into_iter().all(|key| {
@@ -183,7 +183,8 @@ fn session_guarantees_agree_with_trying_every_order_of_versions() {
             assert_eq!(legal, expected, "case {case}: {found:?} {guarantees:?} {history:#?}");
             if let session::Verdict::Cycle(demands) = found {
                 for (demand, next) in demands.iter().zip(demands.iter().cycle().skip(1)) {
-                    // The cycle may go through absence, which comes before all without asking.
+                    // The cycle may pass through absence, which precedes all values without any
+                    // guarantee requiring it.
                     let through_absence = demand.later.is_none();
                     assert!(demand.later == next.earlier || through_absence, "{demands:?}");
                 }
@@ -214,7 +215,7 @@ fn each_guarantee_has_its_example() {
     let follow = [Guarantee::WritesFollowReads, Guarantee::MonotonicReads];
     assert!(broken(&backwards, &follow));
     assert!(!broken(&backwards, &follow[..1]) && !broken(&backwards, &follow[1..]));
-    // Two processes write two values each in the orders that the other one read.
+    // One process writes two values, and another reads them in the opposite order.
     let crossed = [at(0, put(1), 10), at(0, put(2), 20), at(1, get(2), 30), at(1, get(1), 40)];
     let both = [Guarantee::MonotonicWrites, Guarantee::MonotonicReads];
     assert!(matches!(session::check(&crossed, &both[..1]), session::Verdict::Legal));
@@ -262,7 +263,7 @@ fn convergence_finds_what_is_lost_invented_risen_and_disputed() {
     assert_eq!(with(vec![at(0, get(9), 2)]), illegal(Violation::Invented(3, token(9))));
     assert_eq!(with(vec![at(0, get(2), 50)]), illegal(Violation::Risen(1, 2, 3)));
     assert_eq!(with(vec![at(0, CellAction::get(key, None), 50)]), illegal(Violation::Lost(2, 3)));
-    // An earlier wrong read of the same process does not count: it was not the last.
+    // An earlier stale read does not matter, because only the last read of a process is final.
     let settled = with(vec![at(0, get(2), 40), at(0, get(3), 50)]);
     assert_eq!(settled, convergence::Verdict::Legal);
 }

@@ -38,7 +38,8 @@ mod transactions_oracle;
 mod workloads_oracle;
 mod zones;
 
-/// How many random histories a test tries: `LINCHECK_FUZZ_CASES`, or `usual`.
+/// Returns the number of random histories that a test should try: `LINCHECK_FUZZ_CASES` if it is
+/// set, and otherwise `usual`.
 fn cases(usual: u64) -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|it| it.parse().ok()).unwrap_or(usual)
 }

@@ -1,4 +1,5 @@
-//! What the searches say they hold is what the allocator gave them: `--max-memory` rests on it.
+//! Checks that the memory that the searches report matches what they really allocate, because
+//! `--max-memory` depends on it.
 
 #![allow(unsafe_code, reason = "an allocator that counts is one, and it only passes calls on")]
 
@@ -19,18 +20,19 @@ struct Counting;
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-// SAFETY: every call goes to the system's allocator as it came; the counts touch no memory of it.
+// SAFETY: every call is forwarded unchanged to the system allocator, and the counters do not touch
+// the allocated memory.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let held = HELD.fetch_add(layout.size(), Ordering::Relaxed) + layout.size();
         PEAK.fetch_max(held, Ordering::Relaxed);
-        // SAFETY: the caller's promises are those that the system's allocator asks for.
+        // SAFETY: the caller guarantees the same conditions that the system allocator requires.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, place: *mut u8, layout: Layout) {
         HELD.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: as above.
+        // SAFETY: the caller guarantees the same conditions that the system allocator requires.
         unsafe { System.dealloc(place, layout) }
     }
 
@@ -38,13 +40,13 @@ unsafe impl GlobalAlloc for Counting {
         let held = HELD.fetch_add(size, Ordering::Relaxed) + size - layout.size();
         HELD.fetch_sub(layout.size(), Ordering::Relaxed);
         PEAK.fetch_max(held, Ordering::Relaxed);
-        // SAFETY: as above.
+        // SAFETY: the caller guarantees the same conditions that the system allocator requires.
         unsafe { System.realloc(place, layout, size) }
     }
 }
 
-/// Bytes for each operation that the meter does not count: its copy, narrowed, its place in the order, the list of its
-/// key, and what sorts them.
+/// The bytes per operation that the meter does not count: the narrowed copy of the operation, its
+/// place in the order, its entry in its key's list, and scratch space for sorting.
 const UNCOUNTED: usize = 300;
 
 #[test]

@@ -1,15 +1,18 @@
-//! Mutants: a rule of the checker broken, to see a test kill it. Text files in `mutants/`: a text that
-//! occurs once in a source file, what replaces it, and the test that must fail.
+//! Mutation tests. Each mutant breaks one rule of the checker, and some test must then fail. A
+//! mutant is a text file in `mutants/` with a text that occurs once in a source file, its
+//! replacement, and the test that must fail.
 //!
-//! Every run sees that they still apply. `LINCHECK_MUTANTS=1` builds each in a copy of this crate and runs
-//! its test, with more cases if necessary; it takes some minutes.
+//! Every test run checks that the mutants still apply. With `LINCHECK_MUTANTS=1`, each mutant is
+//! also built in a copy of this crate and its test is run, with more cases if necessary. This takes
+//! a few minutes.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The fields of a mutant: `name = "text"`, or a text over lines between three quotes.
+/// Parses the fields of a mutant. Each is either `name = "text"`, or a multi-line text between
+/// triple quotes.
 fn fields(text: &str) -> BTreeMap<String, String> {
     let mut fields = BTreeMap::new();
     let mut rest = text;
@@ -70,7 +73,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Whether a test passes in the copy. A copy that does not compile kills no mutant.
+/// Returns whether a test passes in the mutated copy. Panics if the copy does not compile, because
+/// a build failure must not count as killing the mutant.
 fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     let cargo_test = |arguments: &[&str], cases: Option<&str>| {
         Command::new(env!("CARGO"))
@@ -79,7 +83,7 @@ fn passes(copy: &Path, target: &Path, test: &str) -> bool {
             .current_dir(copy)
             .env("CARGO_TARGET_DIR", target)
             .env("CARGO_INCREMENTAL", "1")
-            // The test must notice the wrong verdict itself.
+            // Turn off debug assertions, so that the test itself has to detect the wrong verdict.
             .env("CARGO_PROFILE_DEV_DEBUG_ASSERTIONS", "false")
             .envs(cases.map(|it| ("LINCHECK_FUZZ_CASES", it)))
             .output()
@@ -87,7 +91,8 @@ fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     };
     let built = cargo_test(&["--no-run"], None);
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    // The tests of that module, and not those of one whose name ends the same.
+    // Run the tests of that module, but not those of other modules whose names end with the same
+    // text.
     let (module, namesakes) = (format!("{test}::"), format!("_{test}::"));
     let arguments = ["--", "--include-ignored", &module, "--skip", &namesakes];
     // The usual number of cases kills most mutants, in a fraction of the time.
@@ -102,7 +107,7 @@ fn every_mutant_is_killed_by_its_test() {
     let directory = tempfile::tempdir().unwrap();
     let (workspace, target) = (directory.path().join("copy"), directory.path().join("target"));
     copy(&root().join("linearizability/crate"), &workspace.join("linearizability/crate"));
-    // A workspace of this crate alone.
+    // Create a workspace that contains only this crate.
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let from = manifest.find("members = [").unwrap();
     let to = from + manifest[from..].find(']').unwrap();

@@ -1,5 +1,5 @@
-//! Sets, queues, mutexes and counters against trying every order: small random histories with
-//! equal times and unknown outcomes, some answers wrong.
+//! Compares the models of sets, queues, mutexes and counters with an oracle that tries every order.
+//! Uses small random histories with equal times, unknown outcomes and some wrong results.
 
 use crate::generator::Random;
 use lincheck::models::counter::{Counter, CounterAction, CounterCall};
@@ -153,7 +153,7 @@ fn queues() {
 fn mutexes() {
     compare(&Mutex, 3, |random, drawn, held| {
         let key = token(u64::from(random.below(5) == 0));
-        // Few processes, so that they come back.
+        // Use only two processes, so that the holder often gets another turn.
         let process = drawn.process % 2;
         let call = match held.get(&key) {
             _ if drawn.lies => MutexCall::Acquire,

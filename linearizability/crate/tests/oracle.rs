@@ -1,7 +1,7 @@
-//! The checker against a brute-force oracle that shares no code with it: small random histories
-//! with equal times, unknown outcomes, deletes, refused conditions with and without the old value,
-//! ambiguous and distinct values. Every legal verdict must come with a linearization that the
-//! oracle's own semantics accept.
+//! Compares the checker with a brute-force oracle that shares no code with it. The small random
+//! histories have equal times, unknown outcomes, deletes, refused conditions with and without the
+//! old value, and both repeated and distinct values. Every legal verdict must come with a
+//! linearization that the oracle's own semantics accept.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use proptest::test_runner::{Config, TestRunner};
 
 type Value = Option<i64>;
 
-/// The semantics once more, as plainly as possible.
+/// Applies an action to a state. This is an independent implementation of the semantics, kept as
+/// plain as possible.
 fn perform(state: Value, action: &CellAction) -> Option<Value> {
     let number = |token: Token| match token {
         Token::Number(number) => number,
@@ -177,7 +178,8 @@ fn history(draws: &[Draw], style: u8, unknown_share: u8) -> Vec<Operation<CellAc
     draws.iter().enumerate().map(operation).collect()
 }
 
-/// Nothing twice, nothing missing, real time kept, every answer right.
+/// Asserts that `order` is a linearization: no operation is repeated or missing, real time is
+/// respected, and every result is correct.
 fn assert_linearizes(history: &[Operation<CellAction>], order: &[usize]) {
     for (place, at) in order.iter().enumerate() {
         assert!(!order[..place].contains(at), "{at} twice in {order:?}");

@@ -1,4 +1,5 @@
-//! The command line on a user's own model, on causality across keys, and on values that differ only slightly.
+//! Tests the command line with a user's own model, with causality across keys, and with values that
+//! differ only slightly.
 
 use std::fmt::Write as _;
 use std::process::Command;
@@ -72,7 +73,8 @@ fn a_program_describes_a_stack() {
     assert_check(&STACK, &["0 push s 1 ?"], 3, "no operation succeeded");
 }
 
-/// The requests that a program gets for one operation of these two events.
+/// Runs a model program on a history of one operation with these two events. Returns the exit code
+/// and the output, which includes the requests that the program received.
 fn requests(options: &[&str], invoke: &str, ok: &str) -> (i32, String) {
     let program = r#"while read -r it; do echo "$it" >&2; echo [1]; done"#;
     let history = format!(

@@ -1,4 +1,5 @@
-//! No verdict rests on a guess about whether the values `[a b]` of a Jepsen history hold independent keys.
+//! Tests that no verdict depends on a guess about whether the values `[a b]` of a Jepsen history
+//! hold independent keys.
 
 use std::fmt::Write as _;
 

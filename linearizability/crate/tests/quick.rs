@@ -1,5 +1,6 @@
-//! The quick search for short histories of one register against the general one: histories too long to
-//! try every order, of few values, with unknown outcomes, some reads changed.
+//! Compares the quick search for short histories of one register with the general search. The
+//! histories are too long for trying every order. They have few values, unknown outcomes, and some
+//! altered reads.
 
 use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::replay::replay;
@@ -24,7 +25,7 @@ fn history(seed: u64) -> Vec<Operation<CellAction>> {
         bursts: false,
     };
     let mut history = generate(&shape, random.below(u64::MAX));
-    // Times collide.
+    // Coarsen the times, so that many of them are equal.
     let step = 1 + random.below(200);
     for operation in &mut history {
         operation.invoked /= step;
@@ -44,7 +45,8 @@ fn history(seed: u64) -> Vec<Operation<CellAction>> {
 fn the_quick_search_agrees_with_the_general_one() {
     let cases = std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok());
     let cases: u64 = cases.unwrap_or(20_000);
-    // Another million has other seeds.
+    // `LINCHECK_FUZZ_SEED` sets the first seed, so that another long run can cover different
+    // histories.
     let first = std::env::var("LINCHECK_FUZZ_SEED").ok().and_then(|n| n.parse().ok()).unwrap_or(0);
     let (mut decided, mut illegal) = (0, 0);
     for seed in first..first + cases {

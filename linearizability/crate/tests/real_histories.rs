@@ -1,4 +1,5 @@
-//! The verdicts of Porcupine's own test data: Jepsen logs of etcd, and key-value histories.
+//! Checks the verdicts on Porcupine's own test data, which consists of Jepsen logs of etcd and of
+//! key-value histories.
 
 use std::fs;
 use std::path::PathBuf;
@@ -52,7 +53,8 @@ fn key_value_histories_get_their_known_verdicts() {
         println!("{file} in {:.3} ms", start.elapsed().as_secs_f64() * 1e3);
         assert_eq!(matches!(verdict, Verdict::Legal(_)), expected, "{file}");
         assert_eq!(matches!(verdict, Verdict::Illegal(_)), !expected, "{file}");
-        // All keys in one state: a budget that only few states and no lost rule can meet.
+        // Also check all keys as one object. The step limit is only met if the number of states
+        // stays small and every pruning rule works.
         let (store, operations) = store(&document.operations);
         let verdict = check(&operations, &store, &Budget::steps(1_000_000));
         assert_eq!(matches!(verdict, Verdict::Legal(_)), expected, "{file} as one object");

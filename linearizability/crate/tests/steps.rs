@@ -1,6 +1,6 @@
-//! How many model steps a search takes and how many bytes it says that it holds, to the last one: the verdict
-//! does not depend on the rules of the search, so only these numbers show that each rule still works.
-//! After a deliberate change to the search, copy the numbers that the test prints.
+//! Pins the exact number of model steps that a search takes, and the bytes that it reports. The
+//! verdict does not depend on the rules of the search, so only these numbers show that each rule
+//! still works. After a deliberate change to the search, copy the numbers that the test prints.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use lincheck::{
     Budget, Cell, CellAction, KeyValue, Model, Operation, Rules, Token, Verdict, check_and_count,
 };
 
-/// Whether a history is legal, the steps for it, and the bytes held at most.
+/// Whether a history is legal, the number of model steps, and the peak number of bytes.
 type Found = (bool, u64, u64);
 
 fn steps<M: Model>(history: &[Operation<M::Action>], model: &M, rules: Rules) -> Found {
@@ -29,7 +29,7 @@ fn compare(found: &[(String, Found)], expected: &[(&str, Found)]) {
     assert_eq!(found, expected, "found {found:#?}");
 }
 
-/// At the end a value is read again that was written once and overwritten.
+/// Appends a write of a new value, a write that overwrites it, and a stale read of the new value.
 fn add_stale_read(history: &mut Vec<Operation<CellAction>>) {
     let end = history.iter().filter_map(|operation| operation.returned).max().unwrap_or(0);
     let at = |place: u64, action| {

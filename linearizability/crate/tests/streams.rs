@@ -1,5 +1,6 @@
-//! The streaming check says what the check of the whole says; with an expiry, what trying every order
-//! says when unknown operations have a last moment; and its memory stays small.
+//! Tests the streaming check. It must agree with the offline check, and must use little memory.
+//! With an expiry, it must agree with an oracle that tries every order and gives unknown operations
+//! a deadline.
 
 use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::history::Event;
@@ -8,8 +9,8 @@ use lincheck::{
     check,
 };
 
-/// Feeds a history; unknown operations are reported at the end of their process or of the history.
-/// Returns the verdict and the most that was kept.
+/// Feeds a history to a stream. An unknown outcome is reported `timeout` after the operation's
+/// invocation. Returns the verdict and the peak number of items that the stream held.
 fn stream(
     history: &[Operation<CellAction>],
     expiry: Option<u64>,
@@ -31,7 +32,8 @@ fn stream(
             (_, true) => Event::Return(operation.action),
             (_, false) => Event::Unknown,
         };
-        // Every operation is a process of its own: those of one process never overlap anyway.
+        // Give every operation its own process. This loses nothing, because the operations of one
+        // process never overlap anyway.
         stream.event(at as u64, time, at, event).expect("a history");
         let load = stream.load();
         kept = kept.max(load.open + load.waiting + load.unknown);
@@ -39,7 +41,7 @@ fn stream(
     (stream.finish(), kept)
 }
 
-/// What is known of an action when it is invoked.
+/// Returns an action as it is known at its invocation, without its result.
 fn asked(action: &CellAction) -> CellAction {
     match action.call {
         CellCall::Get { .. } => CellAction::get(action.key, None),
@@ -47,7 +49,8 @@ fn asked(action: &CellAction) -> CellAction {
     }
 }
 
-/// A small history: few values, half of the operations wrong in some way.
+/// Generates a small history with few values. About half of the operations are reads with a random
+/// result.
 fn small(random: &mut Random) -> Vec<Operation<CellAction>> {
     let key = Token::from(0);
     let count = 3 + random.below(5);
@@ -70,7 +73,8 @@ fn small(random: &mut Random) -> Vec<Operation<CellAction>> {
         .collect()
 }
 
-/// Tries every order, of operations that are invoked and must, if at all, take effect in their time.
+/// Tries every order. An operation of unknown outcome takes effect within `expiry` of its
+/// invocation, or never.
 fn is_legal(
     history: &[Operation<CellAction>],
     expiry: u64,
@@ -83,11 +87,13 @@ fn is_legal(
         return true;
     }
     (0..history.len()).filter(|at| is_left(*at)).any(|at| {
-        // The operation that takes effect now does so before the last moment of all that must follow.
+        // The next operation must have been invoked by the deadline of every known operation that
+        // is still to come.
         let may = (0..history.len()).all(|other| {
             !is_left(other) || !history[other].is_known() || last(other) >= history[at].invoked
         });
-        // And after those that took effect before: none of those was invoked after its last moment.
+        // In addition, no operation that has already taken effect may have been invoked after the
+        // next operation's deadline.
         let taken = (0..history.len()).filter(|other| !is_left(*other));
         let since = taken.map(|other| history[other].invoked).max().unwrap_or(0);
         if !may || since > last(at) {
@@ -170,7 +176,8 @@ fn memory_is_that_of_open_and_unknown_operations() {
     assert!(kept < 200 && unknown > 1_000, "{kept} kept of {unknown} unknown");
 }
 
-/// So many writes at once, one of which has an unknown outcome, and after them reads.
+/// Checks a history of `writes` concurrent writes, one of them of unknown outcome, followed by
+/// sequential reads of the given values.
 fn crowd(writes: u64, reads: &[i64]) -> StreamVerdict<Cell> {
     let key = Token::from(0);
     let mut history: Vec<_> = (0..writes)
@@ -192,7 +199,8 @@ fn room_is_made_for_many_operations_at_once() {
     for writes in [60, 64, 65, 70, 200] {
         let verdict = crowd(writes, &[17, 17, 5]);
         assert!(matches!(verdict, StreamVerdict::Legal), "{writes}: {verdict:?}");
-        // The write of unknown outcome can have come last; the one of 17 was over.
+        // The unknown write of 5 may take effect between the reads, but 17 cannot come back,
+        // because its write has returned.
         let verdict = crowd(writes, &[17, 5, 17]);
         let StreamVerdict::Illegal { index, .. } = verdict else { panic!("{writes}: {verdict:?}") };
         assert_eq!(index as u64, writes + 2);

@@ -1,5 +1,5 @@
-//! Transactions, compared with trying every serial order: small random histories of lists and of
-//! versioned values, most of them damaged.
+//! Compares the transaction check with an oracle that tries every serial order. Uses small random
+//! histories of lists and of versioned values, most of them with planted errors.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(30_000)
 }
 
-/// The serial orders of `left` that `fits` admits one by one; true if one is complete.
+/// Returns whether the transactions in `left` have a serial order in which `fits` accepts each one
+/// in turn.
 fn some_order<S: Clone, O>(
     input: &[Observed<O>],
     real_time: RealTime,
@@ -74,7 +75,7 @@ fn execute_lists(lists: &Lists, observed: &Observed<ListOperation>) -> Option<Li
     Some(lists)
 }
 
-/// When each transaction is invoked, takes effect and ends.
+/// Draws the times at which each transaction is invoked, takes effect and ends.
 fn skeleton<O>(random: &mut Random) -> Vec<(u64, Observed<O>)> {
     let count = 3 + random.below(4);
     let mut drawn: Vec<(u64, Observed<O>)> = (0..count)
@@ -141,7 +142,7 @@ fn lists(random: &mut Random) -> Vec<Observed<ListOperation>> {
     history
 }
 
-/// What an anomaly says must hang together.
+/// Asserts that the edges of a cycle are connected, and that there are at least two.
 fn assert_sound(anomaly: &Anomaly) {
     if anomaly.is_cycle() {
         let edges = &anomaly.evidence;
@@ -184,7 +185,7 @@ fn lists_agree_with_trying_every_order() {
     assert!(classes.len() >= 12, "{classes:?}");
 }
 
-/// Value, version if reported, greatest version so far.
+/// For each key, its value, its version if that was reported, and its greatest version so far.
 type Versioned = BTreeMap<Token, (Option<Token>, Option<u64>, u64)>;
 
 fn execute_versioned(
@@ -288,7 +289,8 @@ fn versioned_values_agree_with_trying_every_order() {
     assert!(undecided <= cases() / 100, "{undecided}");
 }
 
-/// Transactions one after the other, all at the same time; keys, versions, and what was done.
+/// Builds concurrent transactions from lists of accesses. Each access is a key, a version and an
+/// action.
 fn transactions(accesses: &[&[(u32, u64, Action)]]) -> Transactions {
     let mut transactions = Transactions::default();
     for (line, accesses) in (0..).zip(accesses) {
@@ -301,7 +303,8 @@ fn transactions(accesses: &[&[(u32, u64, Action)]]) -> Transactions {
 #[test]
 fn the_worst_class_is_shown_by_a_shortest_cycle() {
     use Action::{Read, Write};
-    // Three write in a circle, and two; the two also read in a circle, which is less bad.
+    // There are two write cycles, of three transactions and of two. The latter two also form a read
+    // cycle, which is less severe.
     let circles = transactions(&[
         &[(0, 1, Write), (1, 2, Write)],
         &[(1, 1, Write), (2, 2, Write)],
@@ -316,7 +319,7 @@ fn the_worst_class_is_shown_by_a_shortest_cycle() {
     };
     assert_eq!((found[0].class, found[0].evidence.len()), (AnomalyClass::G0, 2), "{found:?}");
     assert_eq!(found[0].transactions().len(), 2);
-    // A cycle of four reads that are overwritten: none is shorter.
+    // A cycle of four anti-dependencies, with no shorter cycle.
     let skew = transactions(&[
         &[(0, 0, Read), (1, 1, Write)],
         &[(1, 0, Read), (2, 1, Write)],
@@ -351,8 +354,8 @@ fn a_removal_of_unknown_outcome_explains_the_version_that_somebody_read() {
     assert!(matches!(judge(&[seen]), Verdict::Illegal(_)), "nobody wrote it");
 }
 
-/// A class of cycle that is not there costs one look at each edge, and not one from each transaction:
-/// that would take minutes here.
+/// Ruling out a class of cycle must take one pass over the edges, not one search from each
+/// transaction, which would take minutes here.
 #[test]
 fn one_stale_read_after_a_long_history_is_found_at_once() {
     const LATER: u32 = 50_000;

@@ -1,5 +1,6 @@
-//! Jepsen's workloads and Knossos's models against brute force, on small random histories in Jepsen's
-//! notation. The oracles try every order, or follow the definition word for word.
+//! Compares the checks of Jepsen's workloads and Knossos's models with brute-force oracles, on
+//! small random histories in Jepsen's notation. Each oracle either tries every order or follows the
+//! definition literally.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +46,8 @@ fn below(random: &mut Random, bound: u64) -> i64 {
     random.below(bound).cast_signed()
 }
 
-/// Compares the verdicts on random histories, whose operations `make` gives from their position.
+/// Compares `verdict` with `oracle` on random histories. `make` generates the operation for each
+/// position.
 fn compare(
     make: impl Fn(&mut Random, i64) -> Made,
     verdict: impl Fn(Source<'_>) -> Judgement,
@@ -104,7 +106,8 @@ fn ok<'a>(history: &'a [Call], f: &'a str) -> impl Iterator<Item = &'a Call> + C
     history.iter().filter(move |it| it.f == f && it.is_ok())
 }
 
-/// The verdict if any operation named `f` succeeded; without one, only a violation counts.
+/// Returns the expected verdict. If the invariant `holds` but no operation named `f` succeeded, the
+/// result is `None`, which means undecided.
 fn observed(history: &[Call], f: &str, holds: bool) -> Option<bool> {
     (!holds || ok(history, f).next().is_some()).then_some(holds)
 }
@@ -269,7 +272,8 @@ fn linearizable_bank() {
     });
 }
 
-/// Mostly the adds before it are read; an element is named after the position of its add.
+/// Generates an add or a read. The element of an add is usually its position, and a read usually
+/// sees exactly the earlier adds.
 fn set_call(random: &mut Random, at: i64) -> Made {
     if at % 2 == 0 {
         let element = if random.below(10) == 0 { 0 } else { at };
@@ -327,7 +331,8 @@ fn counter_call(random: &mut Random, at: i64) -> Made {
     (f, value.to_string(), vec![value])
 }
 
-/// The sums of all subsets of the adds that `may` allow and that have those that `must` be there.
+/// Returns the sums of all subsets of the adds that satisfy `may`. Every subset includes the adds
+/// that satisfy `must`.
 fn sums(
     history: &[Call],
     must: impl Fn(&Call) -> bool,

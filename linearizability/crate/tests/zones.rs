@@ -1,8 +1,9 @@
-//! The lemma of `linearizability/crate/src/zone/proof.md`, on all small histories of registers with
-//! distinct values, the zones' verdict is that of trying every order.
+//! Tests the lemma in `linearizability/crate/src/zone/proof.md`. On all small register histories
+//! with distinct values, the zone check must agree with an oracle that tries every order.
 //!
-//! All histories of up to four operations, and those of five that only read and write, are in every
-//! run; `LINCHECK_EXHAUSTIVE=1` adds the rest of five: compare-and-sets and deletes.
+//! Every run covers all histories of up to four operations, and those of five operations that only
+//! read and write. `LINCHECK_EXHAUSTIVE=1` adds the histories of five operations that have
+//! compare-and-sets or deletes.
 
 use lincheck::replay::replay;
 use lincheck::{
@@ -15,10 +16,11 @@ type State = Option<usize>;
 /// Invocation and return of each operation.
 type Times = Vec<(u64, Option<u64>)>;
 
-/// Which operations precede each operation, and times that make it so.
+/// A precedence relation, as the set of predecessors of each operation, and times that produce it.
 type Order = (Vec<u8>, Times);
 
-/// What an operation does, and to which operation's value.
+/// The kind of an operation. A payload is the number of the operation whose value it reads or
+/// expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Write,
@@ -42,7 +44,7 @@ impl Kind {
         matches!(self, UnknownWrite | UnknownDelete | UnknownSwap(_) | UnknownSwapAbsent)
     }
 
-    /// Whether the value it names is one that another operation writes.
+    /// Returns whether the operation names no value, or a value that some operation writes.
     fn is_of_a_write(self, kinds: &[Self]) -> bool {
         match self {
             Self::Read(of) | Self::Swap(of) | Self::UnknownSwap(of) => {
@@ -59,10 +61,11 @@ impl Kind {
         }
     }
 
-    /// Operation `at` writes the value of its own number.
+    /// Returns the action of operation number `at`. Each operation writes its own distinct value.
     fn action(self, at: usize) -> CellAction {
         let key = Token::from(0);
-        // Some near each other, some far away: the zones treat them differently.
+        // Some values are close together and some are far apart, because the zone check stores them
+        // in different tables.
         let value = |of: usize| Token::from([7, 1 << 40, 8, -1, i64::MAX][of]);
         let swap = |condition| CellAction::put_if(key, condition, value(at), PutIfOutcome::Applied);
         match self {
@@ -75,7 +78,8 @@ impl Kind {
         }
     }
 
-    /// The state afterwards, by rules of its own: zones use `Model::access` of the action.
+    /// Returns the state after the operation. This is independent of `Model::access`, which the
+    /// zone check uses.
     fn step(self, at: usize, state: State) -> Result<State, Contradiction> {
         let (legal, after) = match self {
             Self::Write | Self::UnknownWrite => (true, Some(at)),
@@ -89,7 +93,8 @@ impl Kind {
     }
 }
 
-/// Whether some order is legal: operations `left` to place, `before[x]` those that precede x.
+/// Returns whether the operations in the bit set `left` have a legal order from `state`.
+/// `before[x]` is the set of operations that precede `x`.
 fn is_legal(kinds: &[Kind], before: &[u8], left: u8, state: State) -> bool {
     let of = |at: usize| left & (1 << at) != 0;
     if (0..kinds.len()).all(|at| !of(at) || kinds[at].is_unknown()) {
@@ -104,9 +109,9 @@ fn is_legal(kinds: &[Kind], before: &[u8], left: u8, state: State) -> bool {
     })
 }
 
-/// All ways in which operations can follow each other: `before[x]` is a set for each x. Made from
-/// every order of invocations and returns; only *returned before invoked* counts, so each relation
-/// is kept once, with times in which neighbouring invocations and returns are equal.
+/// Returns every possible precedence relation among the operations, by enumerating all orders of
+/// their invocations and returns. Only *returned before invoked* matters, so each relation is kept
+/// once, with times in which adjacent invocations and returns are equal.
 fn intervals(unknown: &[bool]) -> Vec<Order> {
     fn go(
         now: u64,
@@ -132,7 +137,8 @@ fn intervals(unknown: &[bool]) -> Vec<Order> {
             found.push((before, times.clone()));
             return;
         }
-        // A moment: some operations are invoked, at least one, then some return; none need.
+        // At each moment, some operations are invoked (at least one, if any is left), and then some
+        // return.
         for calls in 0..=all {
             if calls & invoked != 0 || (calls == 0 && invoked != all) {
                 continue;
@@ -144,7 +150,8 @@ fn intervals(unknown: &[bool]) -> Vec<Order> {
             let known = (0..count).filter(|at| !unknown[*at]).fold(0, |set, at| set | 1 << at);
             let open = invoked & !returned & known;
             for returns in 0..=all {
-                // Without a return in between, the next calls could have come at this moment.
+                // Require a return at this moment. Without one, the next calls could have been made
+                // now, which is enumerated separately.
                 if returns & !open != 0 || (returns == 0 && (invoked != all || open != 0)) {
                     continue;
                 }
@@ -175,7 +182,8 @@ enum Variety {
     All,
 }
 
-/// Every choice of kinds, up to the order of kinds that name no other operation.
+/// Returns every assignment of kinds to the operations, except for reorderings of the kinds that
+/// name no other operation.
 fn kinds(count: usize, variety: Variety) -> Vec<Vec<Kind>> {
     let mut choices = vec![Kind::Write, Kind::UnknownWrite, Kind::ReadAbsent];
     choices.extend((0..count).map(Kind::Read));
@@ -207,7 +215,8 @@ fn kinds(count: usize, variety: Variety) -> Vec<Vec<Kind>> {
     all
 }
 
-/// How many histories there were.
+/// The number of histories that were checked, that were illegal, and that the zone check left to
+/// the search.
 #[derive(Debug, Default)]
 struct Counts {
     all: u64,
@@ -215,7 +224,7 @@ struct Counts {
     left_to_search: u64,
 }
 
-/// Compares on all histories of that many operations.
+/// Compares the zone check with the oracle on all histories of `count` operations.
 fn compare(count: usize, variety: Variety) -> Counts {
     let mut counts = Counts::default();
     let mut by_unknown = std::collections::HashMap::new();
@@ -267,7 +276,8 @@ fn zones_agree_with_trying_every_order_on_all_small_histories() {
         let Counts { all, illegal, left_to_search } = compare(count, variety);
         assert!(illegal * 10 >= all * 3 || count == 1, "{illegal} illegal of {all}");
         assert!(all - illegal >= all / 50, "{illegal} illegal of {all}");
-        // Only reads of absence after a delete may be left.
+        // The zone check may leave a history to the search only if it has a read of absence after a
+        // delete.
         assert!(left_to_search * 50 <= all, "{left_to_search} left of {all}");
         assert!(variety == Variety::All || left_to_search == 0, "{left_to_search} left of {all}");
     }

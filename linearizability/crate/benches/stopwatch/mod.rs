@@ -10,7 +10,7 @@ pub(crate) fn cpu() -> Duration {
     Duration::new(seconds, nanoseconds)
 }
 
-/// The least CPU time of so many runs.
+/// Returns the minimum CPU time of `runs` runs.
 #[allow(dead_code, reason = "not every bench repeats its runs")]
 pub(crate) fn least_of(runs: u32, mut run: impl FnMut()) -> Duration {
     let once = |_| {
@@ -21,7 +21,7 @@ pub(crate) fn least_of(runs: u32, mut run: impl FnMut()) -> Duration {
     (0..runs).map(once).min().expect("at least one run")
 }
 
-/// As a person reads it.
+/// Formats a duration in milliseconds.
 #[allow(dead_code, reason = "not every bench prints times")]
 pub(crate) fn milliseconds(time: Duration) -> String {
     format!("{:.3}", time.as_secs_f64() * 1e3)

@@ -1,5 +1,5 @@
-//! A bank: transfers between accounts, and reads of all balances. The opening balances are not known;
-//! the first read fixes them.
+//! A model of a bank, with transfers between accounts and reads of all balances. The opening
+//! balances are unknown until the first read determines them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ pub struct Bank;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum BankAction {
-    /// The key; the account that pays, the one that receives, and the amount.
+    /// A transfer. Holds the key, and the paying account, the receiving account and the amount.
     Transfer(Token, (Token, Token, i64)),
-    /// The key, and what was read.
+    /// A read. Holds the key and the balances that were read.
     Read(Token, Arc<Balances>),
 }
 
 impl Model for Bank {
     type Action = BankAction;
-    /// `None` until the first read.
+    /// The balances, or `None` until the first read.
     type State = Option<Arc<Balances>>;
     type Key = Token;
 
@@ -61,14 +61,16 @@ impl Model for Bank {
         if matches!(action, BankAction::Transfer(..)) { Nature::Total } else { Nature::Partial }
     }
 
-    /// Taking out a read only leaves the balances unknown for longer.
+    /// No operation depends on a read, because removing a read only leaves the balances unknown for
+    /// longer.
     fn depends(&self, dependent: &BankAction, writer: &BankAction) -> bool {
         matches!((dependent, writer), (BankAction::Read(..), BankAction::Transfer(..)))
     }
 }
 
 impl Perform for BankAction {
-    /// For each bank that was read: what it showed, and the change of each account since.
+    /// For each bank that has been read, the balances of the last read and the changes to the
+    /// accounts since then.
     type Whole = BTreeMap<Token, (Arc<Balances>, Vec<(Token, i128)>)>;
 
     fn perform(&self, banks: &mut Self::Whole) -> bool {

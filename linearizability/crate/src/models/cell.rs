@@ -1,9 +1,15 @@
 //! One cell per key: registers, compare-and-set registers and conditional items.
 //!
-//! Every operation on a cell is a *guard* on the value before and an *effect* on it. A read of 7 is
-//! "is 7, keep"; a compare-and-set that succeeded "is 7, set 8"; one that was refused without
-//! telling the old value "is not 7, keep"; a put "any, set 8"; a delete "any, set absent".
-//! Absence is a value like any other.
+//! Every operation on a cell consists of a *guard* on the previous value and an *effect* on that
+//! value. Absence is a value like any other.
+//!
+//! | operation | guard | effect |
+//! |---|---|---|
+//! | a read of 7 | is 7 | none |
+//! | a successful compare-and-set from 7 to 8 | is 7 | set 8 |
+//! | a failed compare-and-set from 7 that does not report the old value | is not 7 | none |
+//! | a put of 8 | any value | set 8 |
+//! | a delete | any value | set absent |
 
 use crate::history::Operation;
 use crate::model::{Access, Model, Nature};
@@ -11,7 +17,7 @@ use crate::numbering::Numbering;
 use crate::register::{self, Outline};
 use crate::token::Token;
 
-/// The value of a cell; nothing when the item is absent.
+/// The value of a cell, or `None` if the item is absent.
 pub type CellValue = Option<Token>;
 
 /// Registers, compare-and-set registers and conditional items; see the [module](self).
@@ -23,16 +29,16 @@ pub struct Cell;
 pub struct CellAction {
     /// The item.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: CellCall,
 }
 
-/// What was asked of a cell, and what came back.
+/// A request on a cell, and its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CellCall {
     /// Read the value.
     Get {
-        /// What the read returned. Means nothing if the outcome is unknown.
+        /// The result of the read. Meaningless if the outcome is unknown.
         seen: CellValue,
     },
     /// Set the value.
@@ -48,7 +54,7 @@ pub enum CellCall {
         condition: Condition,
         /// The new value.
         value: Token,
-        /// What came back. [`PutIfOutcome::Applied`] if the outcome is unknown.
+        /// The result. It is [`PutIfOutcome::Applied`] if the outcome is unknown.
         outcome: PutIfOutcome,
     },
 }
@@ -62,7 +68,8 @@ pub enum Condition {
     Exists,
     /// The item exists and has this value.
     Equals(Token),
-    /// The cell holds this value, which may be absence: a compare-and-set from nil.
+    /// The cell holds nil, which is represented as absence. This is the condition of a
+    /// compare-and-set from nil.
     EqualsNil,
 }
 
@@ -108,7 +115,8 @@ impl CellAction {
         Self { key, call: CellCall::PutIf { condition, value, outcome } }
     }
 
-    /// The value that the action proves to have been there: read, expected, or reported by a refusal.
+    /// Returns the value that the cell must have held before the action, if the action reveals it.
+    /// That value was read, matched by a condition, or reported by a failed condition.
     #[must_use]
     pub fn saw(&self) -> Option<CellValue> {
         match self.guard() {
@@ -117,13 +125,13 @@ impl CellAction {
         }
     }
 
-    /// The value that the action leaves there, if it changes it.
+    /// Returns the value that the action writes, if it writes.
     #[must_use]
     pub fn wrote(&self) -> Option<CellValue> {
         self.effect()
     }
 
-    /// What must hold of the value before.
+    /// Returns the condition that the previous value must satisfy.
     fn guard(&self) -> Guard {
         match self.call {
             CellCall::Get { seen } => Guard::Is(seen),
@@ -131,7 +139,8 @@ impl CellAction {
             CellCall::PutIf { condition, outcome, .. } => match outcome {
                 PutIfOutcome::Applied => condition.guard(),
                 PutIfOutcome::Refused { old: None } => condition.guard().negated(),
-                // A refusal that reports a value on which the condition holds is a lie in itself.
+                // A refusal contradicts itself if it reports an old value that satisfies the
+                // condition.
                 PutIfOutcome::Refused { old: Some(old) } if condition.guard().admits(old) => {
                     Guard::Never
                 }
@@ -140,7 +149,7 @@ impl CellAction {
         }
     }
 
-    /// The value afterwards; nothing when it stays.
+    /// Returns the value after the action, or `None` if the action does not write.
     fn effect(&self) -> Option<CellValue> {
         match self.call {
             CellCall::Put { value }
@@ -163,16 +172,16 @@ impl Condition {
     }
 }
 
-/// What an operation demands of the value before it.
+/// The condition that an operation places on the previous value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
     /// Any value, or none.
     Any,
     /// Exactly this value.
     Is(CellValue),
-    /// Any other value.
+    /// Any value except this one.
     IsNot(CellValue),
-    /// The impossible: the answer contradicts itself.
+    /// No value, because the operation's result contradicts itself.
     Never,
 }
 

@@ -1,5 +1,5 @@
-//! Counters under keys: add a number, perhaps learning the sum, and read. Every counter starts at 0
-//! and never wraps.
+//! A model with one counter for each key. An operation either adds a number, possibly returning the
+//! new sum, or reads the sum. Every counter starts at 0 and never wraps.
 
 use crate::model::{Model, Nature};
 use crate::token::Token;
@@ -13,11 +13,11 @@ pub struct Counter;
 pub struct CounterAction {
     /// The counter.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: CounterCall,
 }
 
-/// What was asked of a counter, and what came back.
+/// A request on a counter, and its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CounterCall {
     /// Add a number.
@@ -29,14 +29,14 @@ pub enum CounterCall {
     },
     /// Read the sum.
     Read {
-        /// What was read. Means nothing if the outcome is unknown.
+        /// The result of the read. Meaningless if the outcome is unknown.
         seen: i64,
     },
 }
 
 impl Model for Counter {
     type Action = CounterAction;
-    /// Sums of numbers of 64 bits: no history is long enough to leave it.
+    /// A sum of 64-bit numbers. No history is long enough to overflow 128 bits.
     type State = i128;
     type Key = Token;
 

@@ -1,11 +1,12 @@
-//! Texts under keys: get, put, append, delete, compare-and-set. A key that was never written, or
-//! was deleted, holds the empty text.
+//! A model of a key-value store of strings, with get, put, append, delete and compare-and-set. A
+//! key that was never written, or was deleted, holds the empty string.
 //!
-//! A text is *hopeless* if no text that some operation of the partition names as the one it found, or
-//! compares with, starts with it. Appending to it gives a hopeless text again, and until the
-//! next put, delete or successful compare-and-set nothing can tell which: no get and no successful
-//! compare-and-set is legal, every refused one is. So all hopeless texts are one state
-//! ([`Observed`]). Without that, each order of appends that are concurrent is a state of its own.
+//! A text is *hopeless* if it is not a prefix of any text that an operation of the partition reads
+//! or compares with. Appending to a hopeless text gives another hopeless text, and no operation can
+//! tell two hopeless texts apart: every get and every successful compare-and-set is illegal on
+//! them, every failed compare-and-set is legal, and a put or delete replaces them. All hopeless
+//! texts are therefore merged into one state ([`Observed`]). Otherwise every order of concurrent
+//! appends would be a separate state.
 
 use std::sync::Arc;
 
@@ -22,16 +23,16 @@ pub struct KeyValue;
 pub struct KeyValueAction {
     /// The key.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: KeyValueCall,
 }
 
-/// What was asked of a key, and what came back.
+/// A request on a key, and its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyValueCall {
     /// Read the text.
     Get {
-        /// What the read returned. Means nothing if the outcome is unknown.
+        /// The result of the read. Meaningless if the outcome is unknown.
         seen: Arc<str>,
     },
     /// Replace the text.
@@ -41,7 +42,7 @@ pub enum KeyValueCall {
     },
     /// Add to the end of the text.
     Append {
-        /// What is added.
+        /// The text to append.
         value: Arc<str>,
     },
     /// Make the text empty.
@@ -52,22 +53,22 @@ pub enum KeyValueCall {
         from: Arc<str>,
         /// The new text.
         to: Arc<str>,
-        /// Whether it was replaced. True if the outcome is unknown.
+        /// Whether the text was replaced. True if the outcome is unknown.
         applied: bool,
     },
 }
 
-/// The texts that the operations of a partition can recognise.
+/// The texts that the operations of a partition read or compare with.
 #[derive(Clone, Debug)]
 pub struct Observed {
-    /// In order, each once.
+    /// The texts, sorted and without duplicates.
     texts: Vec<Arc<str>>,
-    /// What stands for all hopeless texts: hopeless itself.
+    /// The representative of all hopeless texts, which is itself hopeless.
     hopeless: Arc<str>,
 }
 
 impl Observed {
-    /// Collects what these calls can recognise.
+    /// Collects the texts that these calls read or compare with.
     pub fn of<'a>(calls: impl Iterator<Item = &'a KeyValueCall>) -> Self {
         let mut texts: Vec<Arc<str>> = calls
             .filter_map(|call| match call {
@@ -80,16 +81,16 @@ impl Observed {
             .collect();
         texts.sort_unstable();
         texts.dedup();
-        // Longer than any of them.
+        // A text that is longer than all observed texts cannot be a prefix of any of them.
         let length = texts.iter().map(|text| text.len()).max().map_or(0, |longest| longest + 1);
         Self { texts, hopeless: "?".repeat(length).into() }
     }
 
-    /// The text itself, or what stands for all hopeless ones.
+    /// Returns `text` unchanged, or the representative of all hopeless texts if `text` is hopeless.
     #[must_use]
     pub fn image(&self, text: Arc<str>) -> Arc<str> {
         let at = self.texts.partition_point(|other| **other < *text);
-        // Texts that start with it stand together, from its own place on.
+        // In sorted order, the texts that start with `text` are contiguous and begin at `at`.
         let hope = self.texts.get(at).is_some_and(|next| next.starts_with(&*text));
         if hope { text } else { self.hopeless.clone() }
     }

@@ -1,4 +1,4 @@
-//! Ready models.
+//! The built-in models.
 
 pub mod bank;
 pub mod cell;

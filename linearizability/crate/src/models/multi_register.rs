@@ -64,7 +64,7 @@ impl MultiAction {
 
 impl Model for MultiRegister {
     type Action = MultiAction;
-    /// The registers that are not empty, in order.
+    /// The non-empty registers and their values, sorted by register.
     type State = Vec<(Token, Token)>;
     type Key = Token;
 
@@ -127,7 +127,7 @@ impl Perform for MultiAction {
 /// or `:r` and `:w`.
 ///
 /// # Errors
-/// Names the first line that is wrong.
+/// Fails at the first invalid line. The error names the line.
 pub fn read(
     conventions: Conventions,
     source: impl FnOnce(dialect::Each<'_>) -> Result<(), FormatError>,

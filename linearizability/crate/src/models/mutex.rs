@@ -14,18 +14,18 @@ pub struct MutexAction {
     pub key: Token,
     /// The client.
     pub process: u64,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: MutexCall,
 }
 
-/// What was asked of a mutex, and what came back.
+/// A request on a mutex, and its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MutexCall {
-    /// The client got it.
+    /// The client acquired the mutex.
     Acquire,
-    /// The client did not get it: it was held.
+    /// The client failed to acquire the mutex, because it was held.
     Refused,
-    /// The client gave it back.
+    /// The client released the mutex.
     Release,
 }
 

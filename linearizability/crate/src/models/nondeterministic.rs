@@ -1,10 +1,11 @@
-//! Objects that may do one of several things: a bag that gives any of its elements, a read that
-//! may be served by an old replica.
+//! Support for nondeterministic objects, such as a bag that may return any of its elements, or a
+//! store whose reads may be served by a stale replica.
 //!
-//! A [`Model`] has one step for each state and action. An object with several is turned into one
-//! that remembers all states in which it can be (the subset construction, Rabin and Scott 1959,
-//! section 3): an order of operations is legal for the object exactly if at its end that set is
-//! not empty, so the verdict is exact and the search needs to know nothing of it.
+//! A [`Model`] has at most one next state for each state and action. A nondeterministic object is
+//! converted to a model whose state is the set of all states that the object could be in (the
+//! subset construction, Rabin and Scott 1959, section 3). An order of operations is legal for the
+//! object if and only if that set is not empty at the end. The verdict is therefore exact, and the
+//! search needs no special support.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -12,23 +13,23 @@ use std::hash::Hash;
 
 use crate::model::Model;
 
-/// An object with several possible steps.
+/// An object in which an action may lead to several states.
 pub trait Choices: Sync {
-    /// As [`Model::Action`].
+    /// See [`Model::Action`].
     type Action: Clone + Eq + Hash + Debug + Send + Sync;
-    /// As [`Model::State`].
+    /// See [`Model::State`].
     type State: Clone + Ord + Hash + Debug + Send;
-    /// As [`Model::Key`].
+    /// See [`Model::Key`].
     type Key: Clone + Ord + Hash + Debug + Send + Sync;
 
-    /// As [`Model::key`].
+    /// See [`Model::key`].
     fn key(&self, action: &Self::Action) -> Self::Key;
 
     /// The states in which every key may be before the first operation.
     fn initial(&self) -> Vec<Self::State>;
 
-    /// The states in which it may be after `action` in `state`; none when its answer contradicts
-    /// `state`.
+    /// Returns the states that the object may be in after applying `action` to `state`. The result
+    /// is empty if the action's result contradicts `state`.
     fn steps(&self, state: &Self::State, action: &Self::Action) -> Vec<Self::State>;
 }
 
@@ -63,7 +64,8 @@ mod tests {
     use crate::history::Operation;
     use crate::{Budget, Verdict, check};
 
-    /// A bag: takes give any element; a take of unknown outcome took any, or none.
+    /// A bag. A take may return any element, and a take of unknown outcome may have removed any
+    /// element or none.
     struct Bag;
 
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

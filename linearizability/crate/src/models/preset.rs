@@ -1,4 +1,4 @@
-//! A model whose keys start in another state than its own initial one.
+//! Wraps a model so that its keys start in a different initial state.
 
 use super::cell::{Cell, CellAction};
 use crate::explain::ModelFormatter;
@@ -13,12 +13,13 @@ type Narrow<A> = fn(Option<Token>, &mut Vec<Operation<A>>);
 pub struct Preset<M: Model> {
     model: M,
     prelude: Prelude<M::Action>,
-    /// For a register, its initial value.
+    /// If the model is a register, its initial value and the function that narrows its operations.
     register: Option<(Token, Narrow<M::Action>)>,
 }
 
 impl<M: Model<Key = Token>> Preset<M> {
-    /// `prelude` gives the action for a key. It must be legal, and do the same to every key.
+    /// Creates a model in which `prelude(key)` is applied to each key first. That action must be
+    /// legal, and must have the same effect on every key.
     pub fn new(model: M, prelude: impl Fn(Token) -> M::Action + Send + Sync + 'static) -> Self {
         Self { model, prelude: Box::new(prelude), register: None }
     }
@@ -59,7 +60,8 @@ impl<M: Model<Key = Token>> Model for Preset<M> {
         self.model.nature(action)
     }
 
-    /// An [`Access`] starts from absence, so absence and the initial value trade names.
+    /// An [`Access`] assumes that the register starts out absent, so absence and the initial value
+    /// are swapped.
     fn access(&self, action: &M::Action) -> Access {
         let Some((initial, _)) = self.register else { return Access::Other };
         let trade = |value: Option<Token>| match value {

@@ -1,4 +1,4 @@
-//! An object that a program in any language describes.
+//! A model that is implemented by an external program, in any language.
 //!
 //! The program reads one JSON request on each line, with a state and an operation. It prints one line with the array of
 //! states in which the object may be afterwards. The array is empty if the operation's result contradicts the state.
@@ -37,27 +37,29 @@ use crate::token::{Names, Token};
 const REPLY_TIME: Duration = Duration::from_secs(10);
 /// How many characters of a line an error quotes.
 const QUOTED_MAX: usize = 200;
-/// The fields that a request has of its own. An invocation cannot have a field of such a name.
+/// The field names that the request protocol itself uses. An invocation must not have a field with
+/// one of these names.
 const RESERVED: [&str; 5] = ["state", "result", "failed", "unknown", "completion"];
 /// The fields that only tell `lincheck` how to read the file.
 const INTERNAL: [&str; 3] = ["conventions", "ordered_by", "recorded_time"];
 
-/// The fields of an event besides `type`, `f` and `value`, by name, with their values as JSON.
+/// The fields of an event other than `type`, `f` and `value`, as a map from name to JSON text.
 type Fields = BTreeMap<String, String>;
 
-/// A running program. It is the [`Dialect`] of its histories, and [`AnyOf`] makes it their model.
+/// A running model program. It serves as the [`Dialect`] of its histories and, wrapped in
+/// [`AnyOf`], as their model.
 #[derive(Clone)]
 pub struct Program(Arc<Mutex<Link>>);
 
 struct Link {
     child: Child,
-    /// It is `None` once the program was told to end.
+    /// The program's standard input, or `None` once it has been closed to make the program exit.
     requests: Option<ChildStdin>,
     replies: Receiver<String>,
     /// The states as JSON. The first is the initial one.
     states: Vec<Arc<str>>,
     numbers: FxHashMap<Arc<str>, usize>,
-    /// The replies so far, by state and by the operation's part of the request.
+    /// The cached replies, keyed by the state and the operation's part of the request.
     known: FxHashMap<(usize, Arc<str>), Vec<usize>>,
     names: BTreeSet<&'static str>,
     /// The fields that are left out of the requests.
@@ -76,7 +78,8 @@ fn quoted(text: &str) -> String {
     text.trim().chars().take(QUOTED_MAX).collect()
 }
 
-/// Says that the program printed a line that answers no request. Replies may then belong to other requests.
+/// Returns the error message for an output line that answers no request. After such a line, replies
+/// may have been matched with the wrong requests.
 fn surplus(line: &str) -> String {
     format!(
         "the model program printed more lines than it got requests; a surplus line was {:?}",
@@ -122,10 +125,11 @@ impl Program {
     /// Runs a shell command. Every key begins in the state `initial`.
     ///
     /// # Errors
-    /// If no shell can be started.
+    /// Fails if the shell cannot be started.
     pub fn start(command: &str, initial: &Datum) -> std::io::Result<Self> {
         let mut shell = Command::new("sh");
-        // A reply that stays in a buffer would look like a hang.
+        // Turn off Python's output buffering, because a reply that stays in a buffer would look
+        // like a hang.
         shell.args(["-c", command]).env("PYTHONUNBUFFERED", "1");
         let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let pipes = child.stdin.take().zip(child.stdout.take());
@@ -151,8 +155,9 @@ impl Program {
         Ok(Self(Arc::new(Mutex::new(link))))
     }
 
-    /// Leaves these fields of the events out of the requests. If the program does not need `process` or `time`, more
-    /// operations are alike without them, and more replies can be reused.
+    /// Leaves these event fields out of the requests. Omitting fields that the program does not
+    /// need, such as `process` or `time`, makes more requests identical, so more cached replies can
+    /// be reused.
     #[must_use]
     pub fn omitting(self, fields: impl IntoIterator<Item = String>) -> Self {
         self.link().omitted.extend(fields);
@@ -173,8 +178,8 @@ impl Program {
         fields
     }
 
-    /// Why the program is of no use, if it has crashed, hung or printed nonsense. Every later step is then taken for
-    /// illegal, so any verdict must be discarded.
+    /// Returns the error if the program has crashed, hung or printed invalid output. Every later
+    /// step is then treated as illegal, so any verdict must be discarded.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.link().failure.clone()
@@ -207,7 +212,7 @@ pub struct ProgramAction {
     fields: Arc<Fields>,
     /// The operation's part of a request: the fields after the state.
     call: Arc<str>,
-    /// What was returned, as JSON. It is `None` if the outcome is unknown.
+    /// The result as JSON, or `None` if the outcome is unknown.
     result: Option<Arc<str>>,
     program: Program,
 }
@@ -284,7 +289,8 @@ impl Choices for Program {
     }
 }
 
-/// Only the program knows the object, so the replay of an order tests the search, and not the model.
+/// Only the program defines the object, so replaying an order verifies the search but not the
+/// model.
 impl Perform for ProgramAction {
     type Whole = BTreeMap<Token, BTreeSet<usize>>;
 
@@ -328,7 +334,7 @@ impl Dialect for Program {
             )));
         }
         let known = &mut self.link().names;
-        // A dialect's names are static, so each distinct one is leaked once.
+        // A dialect must return `&'static str` names, so each distinct name is leaked once.
         let f = known.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
         known.insert(f);
         let (key, value) = (key_or_only(record, names)?, value_of(record).into());

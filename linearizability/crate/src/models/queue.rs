@@ -1,7 +1,7 @@
-//! Queues under keys, first in, first out. Every queue starts empty.
+//! A model with one FIFO queue for each key. Every queue starts empty.
 //!
-//! The state is the whole queue. Concurrent enqueues that have not been dequeued yet can stand in any
-//! order, and each order is a state: with many clients this is slow.
+//! The state is the whole queue. Concurrent enqueues whose values have not been dequeued yet may be
+//! in any order, and each order is a separate state. The check is therefore slow with many clients.
 
 use std::collections::VecDeque;
 
@@ -17,11 +17,11 @@ pub struct Queue;
 pub struct QueueAction {
     /// The queue.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: QueueCall,
 }
 
-/// What was asked of a queue, and what came back.
+/// A request on a queue, and its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum QueueCall {
     /// Put a value at the end.
@@ -31,19 +31,19 @@ pub enum QueueCall {
     },
     /// Take the first value.
     Dequeue {
-        /// What came back.
+        /// The result of the dequeue.
         taken: Taken,
     },
 }
 
-/// What a dequeue gave.
+/// The result of a dequeue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Taken {
-    /// This value.
+    /// The dequeue returned this value.
     Value(Token),
     /// The queue was empty.
     Nothing,
-    /// Unknown: whatever was first then, if anything.
+    /// The result is unknown. The dequeue removed the first value, if there was one.
     Unknown,
 }
 

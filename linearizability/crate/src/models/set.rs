@@ -1,6 +1,6 @@
-//! Sets under keys: add, remove, contains, read. Every set starts empty.
+//! A model with one set for each key, with add, remove, contains and read. Every set starts empty.
 //!
-//! The state is the whole set: use it for sets of hundreds, not millions.
+//! The state is the whole set, so this model suits sets of hundreds of elements, not millions.
 
 use std::collections::BTreeSet;
 
@@ -16,11 +16,11 @@ pub struct Set;
 pub struct SetAction {
     /// The set.
     pub key: Token,
-    /// What was asked, and seen.
+    /// The request and its result.
     pub call: SetCall,
 }
 
-/// What was asked of a set, and what came back.
+/// A request on a set, and its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SetCall {
     /// Put an element in, if it is not there.
@@ -33,16 +33,16 @@ pub enum SetCall {
         /// The element.
         value: Token,
     },
-    /// Ask for one element.
+    /// Test whether the set contains an element.
     Contains {
         /// The element.
         value: Token,
-        /// Whether it was there. Means nothing if the outcome is unknown.
+        /// Whether the element was present. Meaningless if the outcome is unknown.
         seen: bool,
     },
     /// Read all elements.
     Read {
-        /// What was read. Means nothing if the outcome is unknown.
+        /// The result of the read. Meaningless if the outcome is unknown.
         seen: BTreeSet<Token>,
     },
 }

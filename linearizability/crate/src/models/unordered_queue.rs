@@ -1,8 +1,9 @@
 //! Knossos's unordered queue: a dequeue may return any element that is in it.
 //!
-//! A dequeue of unknown outcome may have taken any element. That matters only to a later dequeue that
-//! finds the queue empty, and can be put off until just before that one, when every element has to
-//! go. So it is enough to let it take the least.
+//! A dequeue of unknown outcome may have taken any element. This matters only to a later dequeue
+//! that finds the queue empty. The unknown dequeue can be postponed until just before that one,
+//! when all elements must be removed anyway. It is therefore enough to let it take the smallest
+//! element.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ use crate::token::{Names, Token};
 /// Unordered queues; see the [module](self).
 #[derive(Clone, Copy, Debug)]
 pub struct UnorderedQueue {
-    /// If no dequeue finds a queue empty, each value is an object of its own.
+    /// Whether each value is checked as a separate object. This is possible if no dequeue finds a
+    /// queue empty.
     by_value: bool,
 }
 
@@ -44,7 +46,7 @@ const fn value_of(action: &UnorderedAction) -> Option<Token> {
 
 impl Model for UnorderedQueue {
     type Action = UnorderedAction;
-    /// The elements, in order.
+    /// The elements, sorted.
     type State = Vec<Token>;
     type Key = (Token, Option<Token>);
 
@@ -85,7 +87,7 @@ impl Model for UnorderedQueue {
 }
 
 impl Perform for UnorderedAction {
-    /// For each queue, how often each value is in it.
+    /// For each queue, the number of copies of each value that it holds.
     type Whole = BTreeMap<Token, BTreeMap<Token, usize>>;
 
     fn perform(&self, queues: &mut Self::Whole) -> bool {

@@ -10,7 +10,7 @@ use crate::levels::isolation::Anomaly;
 /// Half the width and half the height of a box, in pixels.
 const HALF: (f64, f64) = (110.0, 44.0);
 
-/// The most lines of operations in a box, and the most characters in each.
+/// The maximum number of lines of operations in a box, and of characters in each line.
 const LINES_MAX: usize = 4;
 const WIDTH_MAX: usize = 28;
 

@@ -1,5 +1,6 @@
-//! The linearizations that a page draws: the whole one of a legal history; of an illegal one how far
-//! one can get in the whole history, and how far in the counterexample.
+//! Computes the linearizations that a page draws. For a legal history, this is the complete
+//! linearization. For an illegal history, these are the longest partial linearizations of the whole
+//! history and of the counterexample.
 
 use crate::checker::Budget;
 use crate::erased::{self, Checked, ErasedModel, ErasedOperation, INITIAL, Typed};
@@ -12,24 +13,25 @@ use crate::numbering::Numbering;
 /// Operations in the order in which they can have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
-    /// What it is an order of.
+    /// A label that says which operations are ordered.
     pub name: String,
     /// Positions of the operations, each with the state of its key afterwards.
     pub steps: Vec<(usize, String)>,
 }
 
-/// Model steps that finding how far one gets may take.
+/// The step limit for finding the longest partial linearization.
 const STEPS_MAX: u64 = 1 << 22;
 
-/// Places looked at among the orders of a counterexample.
+/// The maximum number of search nodes to visit while enumerating the orders of a counterexample.
 const PLACES_MAX: usize = 20_000;
 
-/// Orders of a counterexample that are shown.
+/// The maximum number of orders that are shown for a counterexample.
 const ORDERS_MAX: usize = 8;
 
 impl Order {
-    /// The linearization of a legal history. Of an illegal one, the longest partial linearization of
-    /// the failing key: all that returned before the failing operation did.
+    /// Returns the linearization of a legal history. For an illegal history, returns the longest
+    /// partial linearization of the failing key, which covers all operations that returned before
+    /// the failing one.
     pub fn longest<M: Model>(
         judgement: &Judgement,
         history: &[Operation<M::Action>],
@@ -48,7 +50,8 @@ impl Order {
         }
     }
 
-    /// The [`longest`](Self::longest) order, and those of the counterexample that cannot be continued.
+    /// Returns the [`longest`](Self::longest) order, followed by partial orders of the
+    /// counterexample that cannot be extended.
     pub fn all<M: Model>(
         judgement: &Judgement,
         history: &[Operation<M::Action>],
@@ -68,7 +71,8 @@ impl Order {
     }
 }
 
-/// The states along an order, as far as it is legal.
+/// Pairs each operation of `order` with the state of its key afterward. Stops at the first illegal
+/// step.
 fn states<M: Model>(
     order: &[usize],
     history: &[Operation<M::Action>],
@@ -90,7 +94,7 @@ fn states<M: Model>(
     steps
 }
 
-/// An order of the failing operation's key up to just before its return.
+/// Finds a linearization of the failing operation's key, up to just before that operation returns.
 fn before(first_line: usize, count: usize, model: &dyn ErasedModel) -> Option<Vec<usize>> {
     let history = || (0..count).map(|at| model.operation(at));
     let failing = history().find(|it| it.index == first_line && it.is_known())?;
@@ -103,7 +107,8 @@ fn before(first_line: usize, count: usize, model: &dyn ErasedModel) -> Option<Ve
     Some(order.into_iter().map(|at| part[at].action).collect())
 }
 
-/// Orders of a few operations that cannot be continued, the longest first. Positions are those in the history.
+/// Returns the partial orders of a small set of operations that cannot be extended, the longest
+/// first. Positions refer to the whole history.
 fn partial(part: &[ErasedOperation], model: &dyn ErasedModel) -> Vec<Vec<usize>> {
     struct Walk<'a> {
         part: &'a [ErasedOperation],

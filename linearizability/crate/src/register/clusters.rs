@@ -1,14 +1,17 @@
-//! A shortcut for a register with distinct values, deletes and conditions on presence, under many
-//! clients.
+//! A shortcut for histories of a register with many concurrent clients, distinct values, deletes,
+//! and conditions on whether the item exists.
 //!
-//! A *cluster* is a write, the reads of its value, the swap that replaces that value, the reads of the
-//! swap's value, and so on. Nothing else can take effect in the midst of a cluster. If the intervals of
-//! its operations have a moment in common, all of them can take effect at any such moment: they are one
-//! write, of a value that is never read. If not, the cluster lasts from its first return to its last
-//! invocation: it is one write and one read. What remains has few kinds of operations, and is quickly
-//! searched.
+//! A *cluster* consists of a write, the reads of its value, the swap that replaces that value, the
+//! reads of the swap's value, and so on. No other operation can take effect in the middle of a
+//! cluster.
 //!
-//! The shortcut only ever says *legal*, with an order that it has checked against the model.
+//! If the intervals of a cluster's operations share a moment, all of them can take effect at any
+//! such moment. The cluster is then replaced by a single write of a value that is never read.
+//! Otherwise the cluster lasts from its first return to its last invocation, and is replaced by one
+//! write and one read. The resulting history has few kinds of operation, and is quick to search.
+//!
+//! The shortcut can only show that a history is *legal*, and it verifies the resulting order
+//! against the model.
 
 use rustc_hash::FxHashMap;
 
@@ -19,13 +22,15 @@ use crate::models::cell::{Cell, CellAction, Condition, PutIfOutcome};
 use crate::search::{Limits, Outcome, Placed, Rules, search};
 use crate::token::Token;
 
-/// With fewer operations pending at once, the search needs no help.
+/// The minimum number of concurrent operations for which the shortcut is tried. Below this, the
+/// general search is fast enough.
 const CONCURRENCY_MIN: usize = 24;
 
 /// Model steps that the shortcut may take for each operation.
 const STEPS_PER_OPERATION: u64 = 1 << 12;
 
-/// A linearization of the operations of one key, and the model steps that it took.
+/// Tries to linearize the operations of one key with the shortcut. Returns the linearization and
+/// the number of model steps used.
 pub(crate) fn linearize<M: Model>(
     operations: &[Operation<M::Action>],
     model: &M,
@@ -66,7 +71,7 @@ pub(crate) fn linearize<M: Model>(
 /// Returns the operation at a position, as an access to a register.
 type Accesses<'a> = &'a dyn Fn(usize) -> Operation<Access>;
 
-/// The most operations of known outcome that are pending at once.
+/// Returns the maximum number of operations of known outcome that are pending at once.
 fn concurrency(count: usize, operation: Accesses<'_>) -> usize {
     let intervals = (0..count).map(operation).filter_map(|it| Some((it.invoked, it.returned?)));
     let (mut invoked, mut returned): (Vec<u64>, Vec<u64>) = intervals.unzip();
@@ -76,14 +81,16 @@ fn concurrency(count: usize, operation: Accesses<'_>) -> usize {
     (1..).zip(&invoked).map(pending).max().unwrap_or(0)
 }
 
-/// The operations that stand for the clusters, and for each the positions of those that take effect
-/// with it.
+/// The operations that replace the clusters, and for each of them the positions of the original
+/// operations that take effect with it.
 type Merged = (Vec<Operation<CellAction>>, Vec<Vec<usize>>);
 
-/// The reads of a value, and the swap that replaces it with what that writes.
+/// The positions of the reads of a value, and the position and new value of the swap that replaces
+/// it.
 type Users = (Vec<usize>, Option<(usize, Token)>);
 
-/// `None` if an operation fits no cluster.
+/// Replaces each cluster by one or two operations. Returns `None` if some operation fits no
+/// cluster.
 fn merge(count: usize, operation: Accesses<'_>) -> Option<Merged> {
     let mut users: FxHashMap<Token, Users> = FxHashMap::default();
     let mut heads = Vec::new();

@@ -1,11 +1,14 @@
-//! A quick search for short histories of one register with few values, as test tools record by the
-//! hundred: the algorithm of the general [search](crate::search) with its rules 1 to 5, where a
-//! set of operations is a word, and what a step means for all pending ones takes a few instructions.
+//! A fast search for short histories of one register with few values, which test tools record by
+//! the hundred. It uses the algorithm of the general [search](crate::search) with rules 1 to 5. A
+//! set of operations is one machine word, so applying a step to all pending operations takes only a
+//! few instructions.
 //!
-//! Where the configurations become many, it goes on with a few of them: what survives all events has a
-//! witness, so *legal* is final. If none does, it goes back and keeps all.
+//! When there are many configurations, the search continues with only a few of them. A
+//! configuration that survives all events has a witness, so a *legal* result is final. If none
+//! survives, the search goes back and keeps all configurations.
 //!
-//! It gives up where its tables are too small, or after some steps; then the general search decides.
+//! The search gives up if the history exceeds its fixed-size tables or its step limit. The general
+//! search then decides.
 
 use super::{NONE, Outline, narrow};
 use crate::history::Operation;
@@ -13,49 +16,52 @@ use crate::model::Model;
 use crate::search::in_order;
 use crate::token::Token;
 
-/// Longer histories are not tried.
+/// The maximum number of operations in a history for which this search is tried.
 pub(crate) const OPERATIONS_MAX: usize = 512;
 
-/// Values; absence is one.
+/// The maximum number of distinct values, including absence.
 const VALUES_MAX: usize = 16;
 
-/// Kinds of unknown operations.
+/// The maximum number of kinds of unknown operation.
 const KINDS_MAX: usize = 16;
 
-/// Unknown operations of one kind.
+/// The maximum number of unknown operations of one kind.
 const OFFERS_MAX: u8 = 127;
 
-/// Configurations of a set.
+/// The maximum number of configurations that are held at once.
 const WIDTH_MAX: usize = 256;
 
-/// At more configurations on the way to a return it tries to go on with a few.
+/// If processing one return needs more configurations than this, the search tries to continue with
+/// only a few.
 const WIDTH_EASY: usize = 12;
 
 /// The number of configurations that a narrow search keeps.
 const WIDTH_NARROW: usize = 3;
 
-/// Configurations that are expanded.
+/// The maximum number of configurations that one search expands.
 const EXPANSIONS_MAX: u32 = 1 << 14;
 
-/// What was found; positions are those of the history.
+/// The result of the quick search. Positions refer to the history.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Finding {
-    /// Legal, in this order.
+    /// The history is legal, with this linearization.
     Legal(Vec<usize>),
-    /// Nothing survives the return of this operation.
+    /// No configuration survives the return of the operation at this position.
     Illegal(usize),
 }
 
 /// A set of pending operations: a bit for each slot.
 type Slots = u64;
 
-/// How many unknown operations of each kind were used: a byte for each, of which the highest bit is clear.
+/// The number of unknown operations of each kind that have been used. Each kind has one byte, whose
+/// highest bit is always clear.
 type Used = u128;
 
 /// The highest bit of each byte.
 const HIGH: Used = Used::from_ne_bytes([0x80; KINDS_MAX]);
 
-/// What one way of linearizing the past leaves; see the general [search](crate::search).
+/// The outcome of one way of linearizing the events so far. See the general
+/// [search](crate::search).
 #[derive(Clone, Copy, Debug)]
 struct Configuration {
     used: Used,
@@ -64,18 +70,18 @@ struct Configuration {
     /// The last step that led here, or [`NONE`].
     trace: u32,
     state: u8,
-    /// Rule 5.
+    /// Whether the last step was idle, as defined by rule 5.
     idle: bool,
     live: bool,
 }
 
-/// An operation took effect.
+/// A step of a linearization, in which one operation took effect.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     /// The step before, or [`NONE`].
     parent: u32,
     doer: Doer,
-    /// The event that forced it.
+    /// The number of the event that forced this step.
     event: u32,
 }
 
@@ -83,7 +89,7 @@ struct Step {
 enum Doer {
     /// The operation at this position.
     Known(u32),
-    /// The next one of this kind.
+    /// The next unused unknown operation of this kind.
     Unknown(u8),
 }
 
@@ -94,17 +100,18 @@ struct Kind {
     offered: u8,
 }
 
-/// What is pending, sorted by what it means for a value.
+/// The slots of the pending operations, grouped by how the operations treat the register's value.
 #[derive(Clone, Default)]
 struct Pending {
     taken: Slots,
-    /// Writes, whatever was there before.
+    /// Unconditional writes.
     writes: Slots,
-    /// What changes some values and is illegal on others.
+    /// Conditional writes, which are illegal on some values.
     partial: Slots,
-    /// What is legal on all values but one and changes nothing.
+    /// Checks, which are legal on all values but one and change nothing.
     checks: Slots,
-    /// By value: reads of it, checks that refuse it, writes of it.
+    /// For each value, the reads of it. The next two fields hold the checks that refuse it and the
+    /// writes of it.
     reads_of: [Slots; VALUES_MAX],
     checks_of: [Slots; VALUES_MAX],
     writes_of: [Slots; VALUES_MAX],
@@ -129,13 +136,13 @@ impl Pending {
         }
     }
 
-    /// What is legal on a value and never changes one.
+    /// Returns the pending reads and checks that are legal on `value`.
     fn pure_on(&self, value: u8) -> Slots {
         let value = usize::from(value);
         self.reads_of[value] | (self.checks & !self.checks_of[value])
     }
 
-    /// What has no effect on a value.
+    /// Returns the pending operations that are legal on `value` and leave it unchanged.
     fn idle_on(&self, value: u8) -> Slots {
         self.pure_on(value) | self.writes_of[usize::from(value)]
     }
@@ -150,12 +157,12 @@ fn is_legal(outline: &Outline, value: u8) -> bool {
     }
 }
 
-/// Whether an operation writes, whatever was there before.
+/// Returns whether an operation is an unconditional write.
 fn is_write(outline: &Outline) -> bool {
     outline.is == NONE && outline.is_not == NONE && outline.writes != NONE
 }
 
-/// Whether an operation has no effect on a value.
+/// Returns whether an operation is legal on `value` and leaves it unchanged.
 fn is_idle(outline: &Outline, value: u8) -> bool {
     match outline.writes {
         NONE => is_legal(outline, value),
@@ -172,12 +179,14 @@ fn slots(mut set: Slots) -> impl Iterator<Item = Slots> {
     })
 }
 
-/// Decides a history; nothing if it is not of one register, or too hard.
+/// Decides a history. Returns `None` if it is not a history of a single register, or is too hard
+/// for this search.
 pub(crate) fn decide<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Finding> {
     Quick::new(&outlines(history, model)?).run()
 }
 
-/// The operations of one register, made easier; nothing if they are of several, or of something else.
+/// Converts a history to simplified outlines. Returns `None` if it involves several keys, too many
+/// values, or operations that are not register accesses.
 fn outlines<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Vec<Outline>> {
     let key = model.key(&history.first()?.action);
     let mut values: Vec<Option<Token>> = Vec::with_capacity(VALUES_MAX + 2);
@@ -209,18 +218,20 @@ fn outlines<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Vec
     Some(outlines)
 }
 
-/// The search.
+/// The state of a quick search.
 #[derive(Clone)]
 struct Quick<'a> {
     outlines: &'a [Outline],
-    /// Operations in the order of time, and whether they return.
+    /// The events in time order. Each is an operation's position, and whether the event is its
+    /// return.
     events: Vec<(u32, bool)>,
     /// The number of the next event.
     event: u32,
     pending: Pending,
-    /// By position: the slot of an operation that surely happened, while it is pending.
+    /// For each position in the history, the operation's slot. Valid only while an operation of
+    /// known outcome is pending.
     slots: Vec<Slots>,
-    /// By slot: the operation in it.
+    /// The position of the operation in each slot.
     operations: [u32; Slots::BITS as usize],
     kinds: Vec<Kind>,
     now: Vec<Configuration>,
@@ -271,9 +282,10 @@ impl<'a> Quick<'a> {
         }
     }
 
-    /// Takes all events; nothing if that is too hard.
+    /// Processes all events. Returns `None` if the search gives up.
     fn run(&mut self) -> Option<Finding> {
-        // Where all configurations are known, while a few are tried.
+        // A snapshot of the search with all configurations, to return to if the narrow search
+        // fails.
         let mut complete: Option<Self> = None;
         let mut was_tried = false;
         while let Some((operation, is_return)) = self.events.get(self.event as usize).copied() {
@@ -299,7 +311,7 @@ impl<'a> Quick<'a> {
         Some(Finding::Legal(self.order()))
     }
 
-    /// A surely executed operation becomes pending.
+    /// Handles the invocation of an operation of known outcome, which becomes pending.
     fn call(&mut self, operation: u32) -> Option<()> {
         let outline = &self.outlines[operation as usize];
         let slot = !self.pending.taken & self.pending.taken.wrapping_add(1);
@@ -320,7 +332,8 @@ impl<'a> Quick<'a> {
         Some(())
     }
 
-    /// An unknown operation becomes possible.
+    /// Handles the invocation of an operation of unknown outcome, which may take effect from now
+    /// on.
     fn offer(&mut self, operation: u32) -> Option<()> {
         let outline = self.outlines[operation as usize];
         let at = self.kinds.iter().position(|kind| is_same(&kind.outline, &outline));
@@ -333,7 +346,8 @@ impl<'a> Quick<'a> {
         (kind.offered <= OFFERS_MAX && at < KINDS_MAX).then_some(())
     }
 
-    /// A pending operation must have taken effect; false if nothing survives that.
+    /// Handles the return of a pending operation, which must have taken effect by now. Returns
+    /// `Some(false)` if no configuration survives.
     fn return_of(&mut self, operation: u32) -> Option<bool> {
         let slot = self.slots[operation as usize];
         if self.now.iter().any(|one| (one.unmet | one.available) & slot != 0) {
@@ -345,7 +359,8 @@ impl<'a> Quick<'a> {
                     insert(&mut self.frontier, one);
                 }
                 if one.unmet & slot == 0 {
-                    // Its obligation is met: it need not be used.
+                    // The operation's obligation is already met, so the configuration also survives
+                    // without using it.
                     insert(
                         &mut self.next,
                         Configuration { available: one.available & !slot, ..one },
@@ -369,7 +384,8 @@ impl<'a> Quick<'a> {
         Some(!self.now.is_empty())
     }
 
-    /// All configurations one step further, on the way to one in which the slot is settled.
+    /// Generates all configurations that are one step from `from`, in search of those in which the
+    /// slot `goal` is neither unmet nor available.
     fn expand(&mut self, from: &Configuration, goal: Slots) -> Option<()> {
         self.expansions += 1;
         if self.expansions > EXPANSIONS_MAX || self.frontier.len() + self.next.len() > WIDTH_MAX {
@@ -382,7 +398,8 @@ impl<'a> Quick<'a> {
             let equal = writes & self.pending.writes_of[value as usize];
             writes ^= equal;
             if slot != equal {
-                // Rule 4: of equal ones that which returns first, in the order of events.
+                // Rule 4: among equal writes, use the one that returns first in the order of
+                // events.
                 let returns =
                     |slot: &Slots| (self.outline_in(*slot).returned, self.operation_in(*slot));
                 slot = slots(equal).min_by_key(returns).unwrap_or(slot);
@@ -419,8 +436,9 @@ impl<'a> Quick<'a> {
         &self.outlines[self.operation_in(slot) as usize]
     }
 
-    /// A write takes effect, from a slot or as one more of a kind: all pending writes fit just before it
-    /// (rule 2).
+    /// Applies an unconditional write, which is either the pending operation in `slot` or one more
+    /// unknown operation of a kind. This meets all pending writes, because they can be placed just
+    /// before it (rule 2).
     fn write(
         &mut self,
         from: &Configuration,
@@ -433,7 +451,7 @@ impl<'a> Quick<'a> {
         self.arrive(from, value, (doer, slot, one), from.unmet & !self.pending.writes, goal);
     }
 
-    /// Something takes effect that is not legal on all values.
+    /// Applies a conditional write, if it is legal in the current state.
     fn change(
         &mut self,
         from: &Configuration,
@@ -448,7 +466,8 @@ impl<'a> Quick<'a> {
         }
     }
 
-    /// A value is there now: what has no effect on it is met (rule 1).
+    /// Adds the configuration in which the register now holds `value`. Pending operations that have
+    /// no effect on that value are met (rule 1).
     fn arrive(
         &mut self,
         from: &Configuration,
@@ -477,10 +496,10 @@ impl<'a> Quick<'a> {
         }
     }
 
-    /// A linearization: that of a configuration that survived.
+    /// Reconstructs the linearization of a surviving configuration.
     ///
-    /// What its steps do not name is met where it has no effect, as soon as it is pending, or by the first
-    /// write that hides it.
+    /// An operation that is not among the configuration's steps is placed at the first point where
+    /// it is pending and has no effect, or just before the first write that hides it.
     fn order(&self) -> Vec<usize> {
         let mut path: Vec<Step> = Vec::new();
         let mut at = self.now[0].trace;
@@ -533,7 +552,7 @@ impl<'a> Quick<'a> {
         order
     }
 
-    /// Places what has no effect now.
+    /// Moves the unmet operations that have no effect on `state` into the order.
     fn place_idle(&self, unmet: &mut Vec<u32>, state: u8, order: &mut Vec<usize>) {
         let idle = |at: &mut u32| is_idle(&self.outlines[*at as usize], state);
         order.extend(unmet.extract_if(.., idle).map(|at| at as usize));
@@ -545,7 +564,8 @@ fn is_same(one: &Outline, other: &Outline) -> bool {
     (one.is, one.is_not, one.writes) == (other.is, other.is_not, other.writes)
 }
 
-/// Adds a configuration unless a member is at least that (rule 3); whether it did.
+/// Adds a configuration unless an existing member dominates it (rule 3). Returns whether it was
+/// added.
 fn insert(members: &mut Vec<Configuration>, new: Configuration) -> bool {
     for old in members.iter_mut().filter(|old| old.live && old.state == new.state) {
         if is_at_least(old, &new) {
@@ -557,11 +577,13 @@ fn insert(members: &mut Vec<Configuration>, new: Configuration) -> bool {
     true
 }
 
-/// Whether `one` can do whatever `other` can; with equal states.
+/// Returns whether `one` dominates `other`, which means that it can do everything that `other` can.
+/// Their states must be equal.
 fn is_at_least(one: &Configuration, other: &Configuration) -> bool {
     one.unmet & !other.unmet == 0
         && other.available & !one.available == 0
-        // No byte borrows from the next one, since the highest bit of each is set before.
+        // Compare all counters with one subtraction. The highest bit of each byte is set first, so
+        // no byte borrows from the next.
         && ((other.used | HIGH) - one.used) & HIGH == HIGH
 }
 
@@ -572,8 +594,8 @@ mod tests {
     use crate::generate::{Shape, generate};
     use crate::models::cell::{Cell, CellAction};
 
-    /// The verdict does not depend on what the rules spare; these numbers do. After changing the search on
-    /// purpose, copy the numbers that the test prints.
+    /// Pins the amount of work, because the verdicts would not reveal a pruning rule that stopped
+    /// working. After an intentional change to the search, copy the numbers that the test prints.
     #[test]
     fn so_many_configurations_are_expanded() {
         let (mut expansions, mut steps, mut illegal) = (0, 0, 0);
@@ -590,7 +612,7 @@ mod tests {
                 seed,
             };
             let mut history = generate(&shape);
-            // Every second time some reads see the same, whatever was there.
+            // For every second seed, make some reads return 1 regardless of the register's value.
             let reads = history.iter_mut().filter(|operation| operation.action.wrote().is_none());
             for read in reads.skip(5).step_by(10).filter(|_| seed % 2 == 0) {
                 read.action = CellAction::get(read.action.key, Some(Token::from(1)));

@@ -1,4 +1,5 @@
-//! What sets, queues, mutexes and counters do, a second time, on all keys at once.
+//! A second, independent implementation of sets, queues, mutexes and counters, for replaying orders
+//! over all keys.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,47 +1,50 @@
-//! Configurations, and sets of them in which none is at least another.
+//! Configurations, and antichains of them: sets in which no configuration dominates another.
 
 use super::slots::Slots;
 
-/// What one way of linearizing the past leaves, without the unknown operations that it used; see
-/// the [search](super).
+/// The outcome of one way of linearizing the events so far. The counts of the unknown operations
+/// that it has used are stored separately. See the [search](super).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Configuration<const W: usize> {
     /// The state of the object.
     pub(crate) state: u32,
-    /// The last step of its witness.
+    /// The last step of the configuration's witness.
     pub(crate) trace: u32,
-    /// Pending operations that still must take effect.
+    /// The pending operations that must still take effect.
     pub(crate) unmet: Slots<W>,
-    /// Pending operations that still can.
+    /// The pending operations that can still be used.
     pub(crate) available: Slots<W>,
-    /// Whether the last step of a chain achieved nothing that a constant write after it keeps
-    /// (rule 5). Meaningless between events.
+    /// Whether the last step was idle, so that a constant write after it would erase all that it
+    /// achieved (rule 5). Only meaningful while a return is being processed.
     pub(crate) idle: bool,
-    /// Whether it is still a member.
+    /// Whether the configuration is still a member of its antichain. False once it has been
+    /// dropped.
     pub(crate) live: bool,
 }
 
-/// No member.
+/// The marker for no member.
 const NO_PLACE: u32 = u32::MAX;
 
-/// Room for that many configurations is made at once; most histories need no more.
+/// The initial capacity of an antichain. Most histories need no more configurations than this.
 const ROOM_FIRST: usize = 16;
 
-/// Configurations none of which is at least another; members keep their place, so that a search
-/// can walk along it while it grows.
+/// A set of configurations of which none dominates another. Members never move, so a search can
+/// iterate by index while the set grows.
 #[derive(Clone, Debug)]
 pub(crate) struct Antichain<const W: usize> {
     members: Vec<Configuration<W>>,
-    /// How many unknown operations of each kind each member used, one row after the other.
+    /// The number of unknown operations of each kind that each member has used, stored as one row
+    /// per member.
     used: Vec<u32>,
     kinds: usize,
-    /// For each state the last member that has it, if the mark is that of now.
+    /// For each state, a mark and the newest member with that state. An entry is valid only if its
+    /// mark equals `mark`.
     last: Vec<(u32, u32)>,
-    /// For each member the one before with the same state.
+    /// For each member, the previous member with the same state.
     before: Vec<u32>,
     mark: u32,
     live: usize,
-    /// Whether what is less is dropped, or only what is equal.
+    /// Whether dominated configurations are dropped. If false, only duplicates are.
     dominance: bool,
 }
 
@@ -77,12 +80,12 @@ impl<const W: usize> Antichain<W> {
         });
     }
 
-    /// How many places there are, holes included.
+    /// Returns the number of places, including those of dropped members.
     pub(crate) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// How many members there are.
+    /// Returns the number of live members.
     pub(crate) fn live(&self) -> usize {
         self.live
     }
@@ -91,7 +94,7 @@ impl<const W: usize> Antichain<W> {
         &self.members[place]
     }
 
-    /// How many unknown operations of each kind a member used.
+    /// Returns how many unknown operations of each kind a member has used.
     pub(crate) fn used(&self, place: usize) -> &[u32] {
         &self.used[place * self.kinds..(place + 1) * self.kinds]
     }
@@ -101,19 +104,20 @@ impl<const W: usize> Antichain<W> {
         self.members.iter().enumerate().filter(|(_, member)| member.live)
     }
 
-    /// The members, to change what is pending, in the same way for those of one state.
+    /// Iterates mutably over the members, to update their pending operations. The caller must make
+    /// the same change to all members that have the same state.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Configuration<W>> {
         self.members.iter_mut().filter(|member| member.live)
     }
 
-    /// Bytes held.
+    /// Returns the number of bytes allocated.
     pub(crate) fn bytes(&self) -> usize {
         self.members.capacity() * (size_of::<Configuration<W>>() + size_of::<u32>())
             + self.used.capacity() * size_of::<u32>()
             + self.last.capacity() * size_of::<(u32, u32)>()
     }
 
-    /// Adds a configuration unless a member is at least that; drops the members it is at least.
+    /// Adds a configuration unless a member dominates it, and drops the members that it dominates.
     pub(crate) fn insert(&mut self, new: Configuration<W>, used: &[u32]) {
         let state = new.state as usize;
         if state >= self.last.len() {
@@ -149,7 +153,8 @@ impl<const W: usize> Antichain<W> {
         self.live += 1;
     }
 
-    /// Takes all members out and puts them in again, changed.
+    /// Reinserts all members, with each row of `used` transformed by `change` into a row of `kinds`
+    /// counts.
     fn rebuild(&mut self, kinds: usize, change: impl Fn(&[u32], &mut Vec<u32>)) {
         let old = std::mem::replace(self, Self::new(kinds, self.dominance));
         let mut row = Vec::with_capacity(kinds);
@@ -160,7 +165,7 @@ impl<const W: usize> Antichain<W> {
         }
     }
 
-    /// The same members with room for more slots.
+    /// Returns a copy with room for more slots.
     pub(crate) fn widened<const V: usize>(&self) -> Antichain<V> {
         let mut wider = Antichain::new(self.kinds, self.dominance);
         for (place, member) in self.iter() {
@@ -180,7 +185,7 @@ impl<const W: usize> Antichain<W> {
         });
     }
 
-    /// Forgets the other kinds.
+    /// Removes the kinds for which `keep` is false.
     pub(crate) fn keep_kinds(&mut self, keep: &[bool]) {
         let kinds = keep.iter().filter(|keep| **keep).count();
         self.rebuild(kinds, |used, row| {
@@ -188,7 +193,9 @@ impl<const W: usize> Antichain<W> {
         });
     }
 
-    /// Configurations that used operations of this kind now count one less; the others get it in `slot`.
+    /// Turns one unknown operation of this kind into a pending operation in `slot`. A configuration
+    /// that has used the kind decrements its count. In every other configuration, the slot becomes
+    /// available.
     pub(crate) fn take_back(&mut self, kind: usize, slot: usize) {
         let old = std::mem::replace(self, Self::new(self.kinds, self.dominance));
         let mut row = Vec::with_capacity(self.kinds);
@@ -204,7 +211,7 @@ impl<const W: usize> Antichain<W> {
         }
     }
 
-    /// Other numbers for the states.
+    /// Maps the state of every member to a new number.
     pub(crate) fn renumber(&mut self, number: impl Fn(u32) -> u32) {
         let old = std::mem::replace(self, Self::new(self.kinds, self.dominance));
         for (place, member) in old.iter() {
@@ -226,7 +233,8 @@ impl<const W: usize> Antichain<W> {
         }
     }
 
-    /// What a member has spent of what may be missing later.
+    /// Returns a heuristic cost of a member, which grows with its unmet obligations and with the
+    /// resources that it has used up.
     fn cost(&self, place: usize, weights: &[u32]) -> u64 {
         let member = &self.members[place];
         let unknown: u64 = self
@@ -241,7 +249,8 @@ impl<const W: usize> Antichain<W> {
     }
 }
 
-/// Whether `one` can do whatever `other` can; with equal states.
+/// Returns whether `one` dominates `other`, which means that it can do everything that `other` can.
+/// Their states must be equal.
 fn is_at_least<const W: usize>(
     (one, one_used): (&Configuration<W>, &[u32]),
     (other, other_used): (&Configuration<W>, &[u32]),
@@ -269,7 +278,7 @@ mod tests {
         slots
     }
 
-    /// All configurations with few states, slots and one kind, in an order without a pattern.
+    /// Returns configurations with few states, few slots and one kind, in pseudo-random order.
     fn configurations() -> Vec<(Configuration<1>, [u32; 1])> {
         let make = |number: u32| {
             let mixed = number.wrapping_mul(0x9E37_79B1) >> 20;

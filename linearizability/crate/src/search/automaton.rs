@@ -1,31 +1,31 @@
-//! States and actions as small numbers, and a memory of the steps between them.
+//! Represents states and actions as small numbers, and caches the transitions between them.
 
 use std::hash::Hash;
 
 use crate::model::{Access, Model, Nature, Quotient};
 use crate::numbering::Numbering;
 
-/// No state: the action is illegal.
+/// The result of a step whose action is illegal.
 pub(crate) const ILLEGAL: u32 = u32::MAX;
 
-/// The step has not been asked for yet.
+/// Marks a step that has not been computed yet.
 const UNKNOWN: u32 = u32::MAX - 1;
 
-/// Rows of all steps of a state are kept up to this many bytes.
+/// The maximum size in bytes of the dense table, which has one row of transitions for each state.
 const ROWS_BYTES_MAX: usize = 4 << 20;
 
-/// Slots of the table for steps that have no row: it forgets.
+/// The maximum number of slots in the lossy cache for the states that have no row.
 const RECENT_MAX: usize = 1 << 16;
 
-/// Most histories need no more states.
+/// The initial capacity for states. Most histories need no more.
 const STATES: usize = 16;
 
-/// What computes a step that is not remembered.
+/// Computes the steps that are not in the cache.
 pub(crate) trait Stepper {
     /// The state after an action, or [`ILLEGAL`].
     fn compute(&mut self, state: u32, action: u32) -> u32;
 
-    /// Bytes held, as far as known.
+    /// Returns the number of bytes allocated, as far as it is known.
     fn bytes(&self) -> usize;
 }
 
@@ -39,11 +39,11 @@ impl<T: Stepper + ?Sized> Stepper for &mut T {
     }
 }
 
-/// What the search may rely on about an action.
+/// The properties of an action that the search may rely on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Manner {
     pub(crate) nature: Nature,
-    /// Whether the state afterwards is always the same one, wherever it is legal.
+    /// Whether the action leads to the same state from every state in which it is legal.
     settles: bool,
 }
 
@@ -57,10 +57,10 @@ impl Manner {
     }
 }
 
-/// States and actions of a model by number. The initial state is 0.
+/// Numbers the states and actions of a model. The initial state is 0.
 pub(crate) struct Interned<'a, M: Model> {
     model: &'a M,
-    /// What all states are sent through.
+    /// The function that maps each state to its representative before it is numbered.
     quotient: Option<Quotient<M::State>>,
     actions: Numbering<&'a M::Action>,
     states: Numbering<M::State>,
@@ -105,13 +105,14 @@ impl<M: Model> Stepper for Interned<'_, M> {
     }
 
     fn bytes(&self) -> usize {
-        // What a state points to is shared or unknown.
+        // Heap memory that a state owns is not counted, because it is shared or its size is
+        // unknown.
         self.states.bytes() + self.actions.bytes()
     }
 }
 
-/// States and actions of a history that is not known in advance: those that are needed no more lose
-/// their numbers.
+/// Numbers the states and actions of a history that is not known in advance. Numbers that are no
+/// longer needed can be released.
 #[derive(Clone)]
 pub(crate) struct Living<M: Model> {
     model: M,
@@ -126,7 +127,7 @@ impl<M: Model> Living<M> {
         Self { model, actions: Numbering::with_room(STATES), states }
     }
 
-    /// The number of an action, and its manner if the number is new.
+    /// Returns the number of an action and, if the action is new, its `Manner`.
     pub(crate) fn action_number(&mut self, action: &M::Action) -> (u32, Option<Manner>) {
         if let Some(number) = self.actions.find(action) {
             return (number, None);
@@ -138,12 +139,13 @@ impl<M: Model> Living<M> {
         &self.states.things()[number as usize]
     }
 
-    /// How many numbers are in use.
+    /// Returns how many state and action numbers are in use.
     pub(crate) fn numbers(&self) -> usize {
         self.states.things().len() + self.actions.things().len()
     }
 
-    /// Keeps these states and actions: each gets the number of its place. Returns the manners.
+    /// Keeps only these states and actions, and renumbers each to its index in its slice. Returns
+    /// the `Manner` of each kept action.
     pub(crate) fn keep(&mut self, states: &[u32], actions: &[u32]) -> Vec<Manner> {
         self.states = kept(&self.states, states);
         self.actions = kept(&self.actions, actions);
@@ -151,7 +153,8 @@ impl<M: Model> Living<M> {
     }
 }
 
-/// Those with these numbers, which are in order; each gets the number of its place.
+/// Returns a numbering of only the values with these sorted `numbers`. Each value's new number is
+/// its index in `numbers`.
 fn kept<T: Clone + Eq + Hash>(all: &Numbering<T>, numbers: &[u32]) -> Numbering<T> {
     let mut kept = Numbering::with_room(numbers.len());
     for number in numbers {
@@ -173,39 +176,41 @@ impl<M: Model> Stepper for Living<M> {
     }
 }
 
-/// Steps by number, remembered.
+/// A cache of the transitions between numbered states.
 #[derive(Clone)]
 pub(crate) struct Automaton<S> {
     stepper: S,
     manners: Vec<Manner>,
-    /// Up to how many bytes a state gets a row.
+    /// The maximum size of `rows` in bytes. States beyond it get no row.
     rows_bytes_max: usize,
-    /// A row for each of the first states.
+    /// The dense table of transitions, with one row for each of the first states.
     rows: Vec<u32>,
-    /// Steps of other states: state and action, and what comes of it.
+    /// A direct-mapped cache for the states without a row. Each entry holds a packed state and
+    /// action, and the resulting state.
     recent: Vec<(u64, u32)>,
     recent_mask: usize,
 }
 
 impl<S: Stepper> Automaton<S> {
-    /// For that many operations, whose actions have these manners.
+    /// Creates an automaton for a history of `count` operations, whose actions have these
+    /// `manners`.
     pub(crate) fn new(stepper: S, manners: Vec<Manner>, count: usize) -> Self {
         let recent_mask = (count * 4).next_power_of_two().clamp(64, RECENT_MAX) - 1;
         let rows_bytes_max = ROWS_BYTES_MAX;
         Self { stepper, manners, rows_bytes_max, rows: Vec::new(), recent: Vec::new(), recent_mask }
     }
 
-    /// For actions that come later, by [`add`](Self::add).
+    /// Creates an automaton whose actions are registered later with [`add`](Self::add).
     pub(crate) fn open(stepper: S) -> Self {
         Self { rows_bytes_max: 0, ..Self::new(stepper, Vec::new(), 256) }
     }
 
-    /// A new action has the next number.
+    /// Registers a new action, which gets the next number.
     pub(crate) fn add(&mut self, manner: Manner) {
         self.manners.push(manner);
     }
 
-    /// States and actions have other numbers now, and these manners.
+    /// Clears the cache and replaces `manners`, after the states and actions have been renumbered.
     pub(crate) fn renumbered(&mut self, manners: Vec<Manner>) {
         self.manners = manners;
         self.recent.clear();
@@ -223,7 +228,7 @@ impl<S: Stepper> Automaton<S> {
         self.manners[action as usize].nature
     }
 
-    /// Whether the state after an action is always the same one.
+    /// Returns whether an action leads to the same state from every state in which it is legal.
     pub(crate) fn settles(&self, action: u32) -> bool {
         self.manners[action as usize].settles
     }
@@ -274,7 +279,7 @@ impl<S: Stepper> Automaton<S> {
         self.step(state, action) == state
     }
 
-    /// How many states can be reached at all; nothing if more than `most`.
+    /// Returns the number of reachable states, or `None` if there are more than `most`.
     pub(crate) fn all_states(&mut self, most: u32) -> Option<u32> {
         let actions = u32::try_from(self.manners.len()).expect("fewer than operations");
         let (mut known, mut state) = (1, 0);

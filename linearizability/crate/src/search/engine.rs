@@ -14,18 +14,18 @@ use super::witness::{Deed, ROOT, Witnesses};
 use crate::meter::Share;
 use crate::model::Nature;
 
-/// When to give up.
+/// The limits at which a search gives up.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
-    /// Model steps.
+    /// The maximum number of model steps.
     pub steps: u64,
-    /// Time of day.
+    /// The wall-clock deadline.
     pub deadline: Option<Instant>,
-    /// Set when the search is cancelled.
+    /// A flag that is set to cancel the search.
     pub stop: Option<&'a AtomicBool>,
 }
 
-/// What a search had too little of.
+/// The resource that ran out, or the other reason why a search gave up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Shortage {
@@ -39,7 +39,7 @@ pub enum Shortage {
     Slots,
     /// Room for configurations.
     Configurations,
-    /// Interest: another key was found to be illegal.
+    /// The search was canceled, because another key was found to be illegal.
     Stopped,
 }
 
@@ -59,58 +59,60 @@ impl fmt::Display for Shortage {
 /// One operation of a linearization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// Its position in the input of the search.
+    /// The operation's position in the input of the search.
     pub position: usize,
-    /// A moment in its interval at which it can have taken effect.
+    /// A linearization point: a time within the operation's interval at which it can have taken
+    /// effect.
     pub point: u64,
 }
 
 /// What the search found out about one partition.
 #[derive(Clone, Debug)]
 pub enum Outcome<S> {
-    /// It is legal, in this order.
+    /// The partition is legal, with this linearization.
     Legal(Vec<Placed>),
-    /// Nothing survives the return of an operation.
+    /// No configuration survives the return of an operation.
     Illegal {
-        /// The position of that operation.
+        /// The position of the operation whose return no configuration survives.
         position: usize,
         /// The states that were possible just before that return.
         states: Vec<S>,
     },
-    /// The limits ran out.
+    /// The search reached one of its limits.
     Undecided {
         /// The position of the operation whose return could not be decided.
         position: usize,
-        /// What ran out.
+        /// The resource that ran out.
         reason: Shortage,
     },
 }
 
-/// Configurations expanded between two looks at the clock, the stop flag and the memory.
+/// The number of configurations that are expanded between two checks of the clock, the stop flag
+/// and the memory.
 const EXPANSIONS_PER_LOOK: u32 = 256;
 
 /// The number of witness steps that triggers the first garbage collection.
 pub(crate) const WITNESS_STEPS_FIRST: usize = 1 << 18;
 
-/// The limits ran out.
+/// The error of a search that has reached one of its limits.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Exhausted(pub(crate) Shortage);
 
 /// How a pass over some events ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pass {
-    /// Something survives all of them.
+    /// At least one configuration survived all events of the pass.
     Survived,
-    /// Nothing survives the return of the next event.
+    /// No configuration survives the next event, which is a return.
     Dead,
 }
 
-/// What all passes of a search share.
+/// The state that all passes of a search share.
 pub(crate) struct Search<'a, S, const W: usize> {
     pub(crate) automaton: Automaton<S>,
     pub(crate) rules: Rules,
     limits: Limits<'a>,
-    /// Bytes held, as reported to the meter.
+    /// The handle through which the search reports its memory use.
     memory: Option<Share<'a>>,
     /// Model steps so far.
     pub(crate) steps: u64,
@@ -119,18 +121,20 @@ pub(crate) struct Search<'a, S, const W: usize> {
     pub(crate) kinds: Vec<u32>,
     /// The unknown operations of each kind, in the order of invocation.
     pub(crate) offers: Vec<Vec<u32>>,
-    /// The kinds, partial ones first.
+    /// The kinds in the order in which they are tried, with the partial ones first.
     pub(crate) kinds_in_order: Vec<u32>,
-    /// Which kinds are counted: the others count as unlimited.
+    /// For each kind, whether its uses are counted. A kind that is not counted can be used any
+    /// number of times.
     pub(crate) counted: Vec<bool>,
-    /// What the use of a kind costs when only the cheapest configurations are kept.
+    /// The cost of using each kind, for deciding which configurations are the cheapest to keep.
     pub(crate) weights: Vec<u32>,
-    /// Whether steps are recorded.
+    /// Whether the steps of witnesses are recorded.
     pub(crate) records: bool,
     pub(crate) witnesses: Witnesses,
     pub(crate) frontier: Antichain<W>,
     pub(crate) next: Antichain<W>,
-    /// For one expansion: how many of each kind were used, and the states that kinds reached.
+    /// Scratch space for one expansion: the number of uses of each kind. `reached` holds the states
+    /// that partial kinds have reached.
     pub(crate) used: Vec<u32>,
     pub(crate) reached: Vec<u32>,
     /// Bytes held outside these tables, as reported by the portfolio.
@@ -138,7 +142,8 @@ pub(crate) struct Search<'a, S, const W: usize> {
 }
 
 impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
-    /// A search for unknown operations of these kinds, with these offers of each.
+    /// Creates a search. `kinds` holds the action of each kind of unknown operation, and `offers`
+    /// holds the operations of each kind.
     pub(crate) fn new(
         automaton: Automaton<S>,
         (kinds, offers): (Vec<u32>, Vec<Vec<u32>>),
@@ -146,8 +151,9 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         limits: Limits<'a>,
         memory: Option<Share<'a>>,
     ) -> Self {
-        // Without hiding a write keeps what an idle step did; without eager writes a step that
-        // changes nothing may still meet an obligation.
+        // Rule 5 needs rule 2: without hiding, a write does not meet the obligations that an idle
+        // step met. Rule 7 needs rule 1: without eager writes, a step that changes nothing may
+        // still meet an obligation.
         let rules = Rules {
             idle_steps: rules.idle_steps && rules.hiding,
             no_loops: rules.no_loops && rules.eager_writes,
@@ -177,7 +183,7 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         search
     }
 
-    /// Fits everything that depends on the kinds of unknown operations to them.
+    /// Rebuilds the tables that depend on the kinds of unknown operations.
     pub(crate) fn kinds_changed(&mut self) {
         let kinds = self.kinds.len();
         let (automaton, actions) = (&self.automaton, &self.kinds);
@@ -193,7 +199,8 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         self.next = Antichain::new(kinds, self.rules.dominance);
     }
 
-    /// Takes the events of a schedule from where the front stands up to that number.
+    /// Processes the events of a schedule, from the front's current event up to but not including
+    /// `end`.
     pub(crate) fn advance(
         &mut self,
         schedule: &Schedule,
@@ -224,7 +231,7 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         Ok(Pass::Survived)
     }
 
-    /// A model step.
+    /// Takes one model step and counts it.
     pub(crate) fn step(&mut self, state: u32, action: u32) -> u32 {
         self.steps += 1;
         self.automaton.step(state, action)
@@ -235,7 +242,7 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         if self.records { self.witnesses.push(parent, operation, event, deed) } else { ROOT }
     }
 
-    /// Looks at the limits, now and then.
+    /// Checks the step limit, and periodically the other limits.
     pub(crate) fn tick(&mut self) -> Result<(), Exhausted> {
         if self.steps >= self.limits.steps {
             return Err(Exhausted(Shortage::Steps));
@@ -247,7 +254,7 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         self.look()
     }
 
-    /// Looks at the clock, the stop flag and the memory.
+    /// Checks the stop flag, the deadline and the memory limit.
     pub(crate) fn look(&mut self) -> Result<(), Exhausted> {
         self.expansions = 0;
         if self.limits.stop.is_some_and(|stop| stop.load(Ordering::Relaxed)) {

@@ -1,4 +1,5 @@
-//! The search at one moment: what is pending, and the configurations.
+//! The *front* is the state of the search between two events: the pending operations and the
+//! surviving configurations.
 
 use super::antichain::{Antichain, Configuration};
 use super::automaton::{ILLEGAL, Stepper};
@@ -13,11 +14,11 @@ pub(crate) struct Pending {
     pub(crate) operation: u32,
     pub(crate) action: u32,
     pub(crate) nature: Nature,
-    /// The event at which it returns, as far as known.
+    /// The event at which the operation returns, or `u32::MAX` if that is not known.
     pub(crate) deadline: u32,
 }
 
-/// The search at one moment.
+/// The state of the search between two events.
 #[derive(Clone, Debug)]
 pub(crate) struct Front<const W: usize> {
     /// The number of the next event.
@@ -29,39 +30,40 @@ pub(crate) struct Front<const W: usize> {
     total: Slots<W>,
     /// The slots of pending operations that can change the state.
     changing: Slots<W>,
-    /// What is in each slot that is in use.
+    /// The operation in each slot that is in use.
     pub(crate) pending: Vec<Pending>,
-    /// For each slot, those of equal operations that return earlier.
+    /// For each slot, the slots of equal operations that return earlier.
     earlier: Vec<Slots<W>>,
     /// For each kind of unknown operations, the slots of equal operations.
     twins: Vec<Slots<W>>,
     /// How many unknown operations of each kind have been invoked.
     pub(crate) offered: Vec<u32>,
-    /// Whether no configuration was ever left out for want of room.
+    /// Whether the front is complete, which means that no configuration was ever dropped because of
+    /// a width limit.
     pub(crate) exact: bool,
 }
 
-/// How wide a search may become.
+/// Limits on the number of configurations that a search handles.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Width {
-    /// Configurations kept after a return.
+    /// The maximum number of configurations that are kept after a return.
     pub(crate) configurations: usize,
-    /// Configurations expanded at a return.
+    /// The maximum number of configurations that are expanded at a return.
     pub(crate) expansions: usize,
 }
 
 impl Width {
-    /// As wide as it takes.
+    /// No limit on the width.
     pub(crate) const ALL: Self = Self { configurations: usize::MAX, expansions: usize::MAX };
 
-    /// That many configurations.
+    /// Returns a width that keeps this many configurations, and expands eight times as many.
     pub(crate) const fn of(configurations: usize) -> Self {
         Self { configurations, expansions: configurations.saturating_mul(8) }
     }
 }
 
 impl<const W: usize> Front<W> {
-    /// Before the first event; the initial state is 0.
+    /// Creates the front before the first event. The initial state is 0.
     pub(crate) fn new(kinds: usize, dominance: bool) -> Self {
         let mut now = Antichain::new(kinds, dominance);
         now.insert(blank(0), &vec![0; kinds]);
@@ -79,7 +81,7 @@ impl<const W: usize> Front<W> {
         }
     }
 
-    /// The same moment with room for more slots.
+    /// Returns a copy with room for more slots.
     pub(crate) fn widened<const V: usize>(&self) -> Front<V> {
         let widened = |slots: &Vec<Slots<W>>| slots.iter().map(Slots::widened).collect();
         Front {
@@ -96,8 +98,9 @@ impl<const W: usize> Front<W> {
         }
     }
 
-    /// At least whatever configuration could be here, if the state is one of these: all that is
-    /// pending is met and available, and no unknown operation was used.
+    /// Replaces the configurations by ones that dominate any configuration that could exist here.
+    /// There is one for each of the first `states` states. In each, all pending operations are met
+    /// and available, and no unknown operation has been used.
     pub(crate) fn relax(&mut self, states: u32) {
         self.now.clear();
         let unused = vec![0; self.offered.len()];
@@ -106,14 +109,14 @@ impl<const W: usize> Front<W> {
         }
     }
 
-    /// Bytes held.
+    /// Returns the number of bytes allocated.
     pub(crate) fn bytes(&self) -> usize {
         self.now.bytes()
             + self.pending.capacity() * (size_of::<Pending>() + size_of::<Slots<W>>())
             + self.twins.capacity() * (size_of::<Slots<W>>() + size_of::<u32>())
     }
 
-    /// The slot gets an operation; the order among equal ones is by deadline.
+    /// Puts an operation into a slot, and records its order by deadline among equal operations.
     fn occupy(&mut self, slot: usize, new: Pending, kinds: &[u32]) {
         if self.pending.len() <= slot {
             self.pending.resize(slot + 1, new);
@@ -146,7 +149,8 @@ impl<const W: usize> Front<W> {
         }
     }
 
-    /// A new kind of unknown operations: the last one. Equal operations are pending in no slot.
+    /// Appends a new kind of unknown operation, and records the slots of the pending operations
+    /// that are equal to it.
     pub(crate) fn add_kind(&mut self, action: u32) {
         self.now.add_kind();
         self.offered.push(0);
@@ -158,7 +162,7 @@ impl<const W: usize> Front<W> {
         self.twins.push(twins);
     }
 
-    /// The kinds that are to be kept keep their order.
+    /// Removes the kinds for which `keep` is false. The remaining kinds keep their order.
     pub(crate) fn keep_kinds(&mut self, keep: &[bool]) {
         self.now.keep_kinds(keep);
         let mut kept = keep.iter();
@@ -177,7 +181,7 @@ impl<const W: usize> Front<W> {
     }
 }
 
-/// A configuration in a state with nothing pending.
+/// Returns a configuration in `state` with no pending operations.
 fn blank<const W: usize>(state: u32) -> Configuration<W> {
     Configuration {
         state,
@@ -190,7 +194,7 @@ fn blank<const W: usize>(state: u32) -> Configuration<W> {
 }
 
 impl<S: Stepper, const W: usize> Search<'_, S, W> {
-    /// A surely executed operation becomes pending.
+    /// Handles the invocation of an operation of known outcome, which becomes pending.
     pub(crate) fn call(&mut self, front: &mut Front<W>, slot: usize, new: Pending) {
         front.occupy(slot, new, &self.kinds);
         let pure = new.nature == Nature::Pure;
@@ -209,8 +213,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         }
     }
 
-    /// One unknown operation of a kind becomes pending, with its obligation met: the one that was
-    /// used, if one was.
+    /// Turns one unknown operation of a kind into a pending operation without an obligation. In a
+    /// configuration that has used the kind, this operation counts as the used one.
     pub(crate) fn take_back(
         &mut self,
         front: &mut Front<W>,
@@ -223,8 +227,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         front.now.take_back(kind, slot);
     }
 
-    /// A pending operation must have taken effect. False if nothing survives; then the front is as
-    /// it was.
+    /// Handles the return of the operation in `slot`, which must have taken effect by now. Returns
+    /// false, and leaves the front's configurations unchanged, if none of them survives.
     pub(crate) fn return_of(
         &mut self,
         front: &mut Front<W>,
@@ -257,7 +261,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         Ok(true)
     }
 
-    /// Finds all configurations in which the operation took effect.
+    /// Fills `next` with all configurations in which the operation in `slot` has taken effect.
     fn force(
         &mut self,
         front: &mut Front<W>,
@@ -274,7 +278,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
                 frontier.insert(Configuration { idle: false, ..*configuration }, used);
             }
             if !owed {
-                // Its obligation is met: it need not be used.
+                // The operation's obligation is already met, so the configuration also survives
+                // without using it.
                 let mut without = *configuration;
                 without.available.remove(slot);
                 next.insert(without, used);
@@ -295,7 +300,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         Ok(())
     }
 
-    /// All configurations one step further.
+    /// Generates all configurations that are one step from the configuration at `place`.
     fn expand(
         &mut self,
         front: &Front<W>,
@@ -340,7 +345,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         Ok(())
     }
 
-    /// The steps by unknown operations.
+    /// Generates the configurations that result from using one unknown operation.
     fn expand_unknown(
         &mut self,
         front: &Front<W>,
@@ -366,7 +371,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
             let mut to = Configuration { state, ..*from };
             let is_idle_loop =
                 state == from.state && self.rules.no_loops && !self.hides(front, &to, nature);
-            // Partial kinds come first; what they reach need not be reached by a write.
+            // Rule 6: partial kinds are tried first, and a constant write need not be used for a
+            // state that one of them has reached.
             let is_weak = nature == Nature::Constant && !owes_total && self.rules.weakest_first;
             if state == ILLEGAL || is_idle_loop || (is_weak && self.reached.contains(&state)) {
                 continue;
@@ -383,13 +389,14 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         }
     }
 
-    /// Whether a constant write that does not change the state hides something.
+    /// Returns whether an operation is a constant write that hides an unmet total operation. Such a
+    /// write is useful even if it does not change the state.
     fn hides(&self, front: &Front<W>, to: &Configuration<W>, nature: Nature) -> bool {
         nature == Nature::Constant && self.rules.hiding && front.total.meets(&to.unmet)
     }
 
-    /// What an operation that took effect means for the others: a constant write hides total
-    /// ones, and what does not change the new state is met.
+    /// Updates the other pending operations after `operation` has taken effect. A constant write
+    /// hides the total operations, and any operation that leaves the new state unchanged is met.
     fn take_effect(
         &mut self,
         front: &Front<W>,
@@ -415,10 +422,12 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
     }
 }
 
-/// Whether an equal operation that returns earlier can be used instead.
+/// Returns whether an equal operation that returns earlier can be used instead of `resource` (rule
+/// 4).
 ///
-/// If that one's obligation is met and the other's is not, only a constant write may be exchanged:
-/// using the earlier one meets the later one's obligation on the way.
+/// If the earlier operation is already met and `resource` is not, the two are interchangeable only
+/// if they are constant writes. Using the earlier write then also meets the obligation of the later
+/// one.
 fn is_preceded<const W: usize>(
     front: &Front<W>,
     from: &Configuration<W>,
@@ -432,7 +441,8 @@ fn is_preceded<const W: usize>(
     nature == Nature::Constant || !from.unmet.contains(resource) || earlier.meets(&from.unmet)
 }
 
-/// Sorts a configuration: done with `slot`, or still to be expanded.
+/// Adds a configuration to `next` if it is finished with `slot`, and otherwise to `frontier` for
+/// further expansion.
 fn arrive<const W: usize>(
     configuration: &Configuration<W>,
     used: &[u32],

@@ -1,21 +1,29 @@
-//! Decides one partition by several searches, each of which is right when it speaks.
+//! Decides one partition with a portfolio of searches. Each search may be inconclusive, but any
+//! verdict that it gives is correct. A search *dies* when no configuration survives a return.
 //!
-//! An *exact* search keeps all configurations, as long as they are few and take few steps. Most
-//! histories need no other. Where they become too many, the others go on.
+//! An *exact* search keeps all configurations, for as long as there are few of them and they take
+//! few steps. Most histories need nothing else. When there are too many configurations, the other
+//! searches take over.
 //!
-//! A *narrow* search keeps only the cheapest configurations: what survives all events has a witness,
-//! so *legal* is final. When it dies it goes back some events and goes on wider, further back and
-//! wider each time it dies again, and narrow once more behind the hard place. If nothing was left
-//! out since the first event, *illegal* is final.
+//! A *narrow* search keeps only the cheapest configurations. A configuration that survives all
+//! events has a witness, so *legal* is final. When the search dies, it backtracks by some events
+//! and retries with a greater width. Each further death makes it go further back and wider, and it
+//! becomes narrow again once it is past the difficult spot. If it dies without having dropped any
+//! configuration since the first event, *illegal* is final.
 //!
-//! A *relaxed* search starts some events before the death from configurations that are at least
-//! whatever could be there (every state, all pending operations met and available, no unknown
-//! operation used), or treats frequent kinds of unknown operations as unlimited, or both. It can do
-//! whatever the exact one can, so when it dies without having left anything out, *illegal* is final.
-//! The narrow search survived all events before, so the return is the same.
+//! A *relaxed* search over-approximates the exact one in one or both of two ways:
 //!
-//! Some histories need more than any budget: the problem is NP-complete (Gibbons and Korach 1997,
-//! theorem 4.1). Then the portfolio says undecided.
+//! - It starts some events before the death, from configurations that dominate any that could exist
+//!   there. These cover every state, with all pending operations met and available and no unknown
+//!   operation used.
+//! - It treats frequent kinds of unknown operations as unlimited.
+//!
+//! A relaxed search can do everything that the exact one can, so if it dies without having dropped
+//! any configuration, *illegal* is final. It dies at the same return as the narrow search, because
+//! the narrow search survived all earlier events.
+//!
+//! The problem is NP-complete (Gibbons and Korach 1997, theorem 4.1), so some histories exceed any
+//! budget. The portfolio then reports the partition as undecided.
 
 use super::automaton::{Automaton, Interned, Stepper};
 use super::engine::WITNESS_STEPS_FIRST;
@@ -28,30 +36,32 @@ use crate::history::Operation;
 use crate::meter::Share;
 use crate::model::Model;
 
-/// From how much on a search does something else, and how far it goes at a time.
+/// The thresholds at which the portfolio switches between searches, and the sizes of their steps.
 #[derive(Clone, Copy, Debug)]
 struct Scale {
-    /// Configurations of the exact search.
+    /// The maximum number of configurations of the exact search.
     exact: usize,
-    /// Model steps for each event that the exact search may take, and some more for hard moments.
+    /// The step budget of the exact search: the model steps for each event, and a fixed allowance
+    /// for difficult spots.
     exact_steps: (u64, u64),
-    /// Configurations of the narrow search.
+    /// The initial number of configurations of the narrow search.
     narrow: usize,
     /// Events between two checkpoints.
     stride: usize,
-    /// So soon the start itself is near enough to go back to.
+    /// No checkpoints are taken before this event, because restarting from the beginning is cheap
+    /// enough.
     short: usize,
-    /// How far the first attempt to go on goes back, in events.
+    /// The number of events by which the narrow search backtracks after its first death.
     back: usize,
     /// How far before the death the first relaxed search begins, in events.
     relaxed_back: usize,
     /// How often the narrow search fails without progress before the first relaxed search. Most
     /// failures are not violations, and backtracking a few events resolves them.
     relax_at_level: usize,
-    /// Configurations of the first relaxed search on a death.
+    /// The maximum number of configurations of the first relaxed search after a death.
     relaxed: usize,
-    /// Model steps that relaxed searches may take beyond half of those of the others, before
-    /// [`RELAXED_GROWTH`].
+    /// Relaxed searches may take half as many model steps as the other searches, plus this
+    /// allowance. The allowance grows by [`RELAXED_GROWTH`].
     relaxed_steps: u64,
     /// The number of witness steps that triggers the first garbage collection.
     witness: usize,
@@ -72,7 +82,8 @@ impl Scale {
         witness: WITNESS_STEPS_FIRST,
     };
 
-    /// A few operations go all the ways that many would: see [`Rules::exact_first`].
+    /// Tiny thresholds, with which a short history exercises all code paths of a long one. See
+    /// [`Rules::exact_first`].
     const SMALL: Self = Self {
         exact: 1,
         exact_steps: (0, 0),
@@ -92,20 +103,22 @@ impl Scale {
     }
 }
 
-/// Room for that many steps of witnesses is made at once.
+/// The maximum number of witness steps that are allocated in advance.
 const WITNESS_ROOM: usize = 1 << 10;
 
-/// By how much the next attempt goes further back, and is wider.
+/// The factor by which each retry of the narrow search goes further back and becomes wider.
 const GROWTH: usize = 4;
 
-/// How many times as many steps relaxed searches may take each time the narrow one dies again at the
-/// same place: it goes further back and wider, so it takes that many more, too.
+/// The factor by which the step allowance of relaxed searches grows each time the narrow search
+/// dies again at the same place. The narrow search then goes further back and wider, so its own
+/// cost grows similarly.
 const RELAXED_GROWTH: u64 = 8;
 
-/// From more states no relaxed search starts.
+/// The maximum number of reachable states for which a relaxed search is tried.
 const STATES_RELAXED_MAX: u32 = 64;
 
-/// Kinds of unknown operations with more members count as unlimited, by attempt.
+/// For each successive relaxed attempt, the size above which a kind of unknown operations is
+/// treated as unlimited.
 const COUNTED_MAX: [usize; 4] = [0, 3, 8, 32];
 
 /// Decides whether `operations`, all of one key, are linearizable, and counts the model steps.
@@ -179,7 +192,8 @@ enum Found {
     },
 }
 
-/// States and actions of any model: one search for all of them is soon compiled.
+/// A type-erased `Stepper`, so that the search is compiled once for all models, which shortens the
+/// build.
 type Known<'a> = &'a mut (dyn Stepper + 'a);
 
 fn solve<const W: usize>(
@@ -220,20 +234,20 @@ fn solve<const W: usize>(
 /// How a relaxed search ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Tried {
-    /// It died, so the history is illegal.
+    /// The search died, so the history is illegal.
     Dead,
-    /// It did not, or left something out.
+    /// The search survived, or dropped some configurations, so it proves nothing.
     Survived,
-    /// It takes more than its part.
+    /// The search exceeded its share of the steps.
     TooDear,
 }
 
-/// What relaxed searches have tried.
+/// The progress of the relaxed searches.
 struct Relaxed {
-    /// Model steps that they took.
+    /// The model steps that all relaxed searches have taken.
     steps: u64,
     level: usize,
-    /// The death that they looked at.
+    /// The event of the death that the relaxed searches last examined.
     event: usize,
 }
 
@@ -242,17 +256,18 @@ struct Portfolio<'a, S, const W: usize> {
     search: Search<'a, S, W>,
     schedule: &'a Schedule,
     front: Front<W>,
-    /// Earlier fronts, the older the fewer.
+    /// Earlier fronts to backtrack to. Older checkpoints are kept more sparsely.
     checkpoints: Vec<Front<W>>,
-    /// Whether nothing has been left out yet, and that shall stay so.
+    /// Whether the exact search is still running, so that no configuration has been dropped.
     is_exact: bool,
-    /// The furthest event at which the search died.
+    /// The furthest event at which the search has died.
     deepest: usize,
-    /// How often it died without getting further: how wide it is now.
+    /// The number of times that the search has died since it was last narrow. This determines its
+    /// current width.
     level: usize,
-    /// Behind this event it becomes narrow again.
+    /// The event after which the search becomes narrow again.
     calm_after: usize,
-    /// At that many steps of witnesses, forget.
+    /// The number of witness steps that triggers the next garbage collection.
     forget_at: usize,
     relaxed: Relaxed,
 }
@@ -287,7 +302,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         }
     }
 
-    /// Whether the exact search is worth what it takes.
+    /// Returns whether the exact search is still complete and within its step budget.
     fn may_stay_exact(&self) -> bool {
         let (per_event, more) = self.scale.exact_steps;
         let worth = self.front.event as u64 * per_event + more;
@@ -312,7 +327,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         Found::Legal(order)
     }
 
-    /// Keeps the front, and fewer of the older ones.
+    /// Saves the front as a checkpoint, thins out the older checkpoints, and checks the limits.
     fn checkpoint(&mut self) -> Result<(), Exhausted> {
         let now = self.front.event;
         crate::progress::report(now, self.schedule.events.len());
@@ -337,7 +352,8 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         self.search.look()
     }
 
-    /// Nothing survives the next return: for good, or goes back.
+    /// Handles a return that no configuration survives. Returns the verdict if the history is
+    /// certainly illegal, and otherwise backtracks to a checkpoint.
     fn died(&mut self) -> Result<Option<Found>, Exhausted> {
         let event = self.front.event;
         if self.front.exact {
@@ -359,7 +375,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         Ok(None)
     }
 
-    /// What is known when nothing survives the next return.
+    /// Builds the illegal result for a front that does not survive its next event.
     fn illegal(&self) -> Found {
         let mut states: Vec<u32> =
             self.front.now.iter().map(|(_, configuration)| configuration.state).collect();
@@ -372,15 +388,17 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         }
     }
 
-    /// Whether relaxed searches die at the same event: near ones from any state, and ones from the
-    /// start with unlimited unknown operations.
+    /// Returns whether a relaxed search also dies at `event`. One search starts shortly before the
+    /// event from every state, and another starts from the beginning with unlimited unknown
+    /// operations.
     fn is_dead_relaxed(&mut self, event: usize) -> Result<bool, Exhausted> {
         if self.relaxed.event != event {
             self.relaxed = Relaxed { level: 0, event, ..self.relaxed };
         }
         let level = self.relaxed.level;
         let Some(counted_max) = COUNTED_MAX.get(level).copied() else { return Ok(false) };
-        // With endless states unlimited operations would go on for ever.
+        // If the number of states is unbounded, unlimited operations could generate new
+        // configurations forever.
         let Some(states) = self.search.automaton.all_states(STATES_RELAXED_MAX) else {
             return Ok(false);
         };
@@ -421,7 +439,8 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
                 return Ok(tried);
             }
         }
-        // From the start it takes as long as the whole search did so far: not at the first death.
+        // A pass from the beginning costs as much as the whole search so far, so skip it on the
+        // first attempt.
         if level == 0 && event > back {
             return Ok(Tried::Survived);
         }

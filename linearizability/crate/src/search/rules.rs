@@ -1,9 +1,10 @@
-//! The rules that make the search small, each of which can be switched off.
+//! The rules that prune the search, each of which can be switched off.
 
-/// Which rules a search uses; see the [search](super) for what each says. All of them by default.
+/// The set of rules that a search uses. All are enabled by default. See the [search](super) for
+/// their definitions.
 ///
-/// The verdict does not depend on them: without one a search is a second opinion about those that
-/// remain, and slower.
+/// The verdict does not depend on the rules. A search without some rule is slower, and serves as a
+/// cross-check of that rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own")]
 pub struct Rules {
@@ -11,23 +12,27 @@ pub struct Rules {
     pub eager_writes: bool,
     /// Rule 2: a constant write hides pending total operations.
     pub hiding: bool,
-    /// Rule 3: drop what something kept is at least; without it, only what is equal.
+    /// Rule 3: drop a configuration that a kept one dominates. Without this rule, only duplicates
+    /// are dropped.
     pub dominance: bool,
-    /// Rule 4: of equal operations, the one with the earliest return first, unknown ones last.
+    /// Rule 4: among equal operations, use the one with the earliest return first, and unknown ones
+    /// last.
     pub earliest_first: bool,
     /// Rule 5: no constant write after an idle step.
     pub idle_steps: bool,
-    /// Rule 6: an unknown compare-and-set rather than an unknown write.
+    /// Rule 6: prefer an unknown compare-and-set to an unknown write.
     pub weakest_first: bool,
     /// Rule 7: no step that changes nothing.
     pub no_loops: bool,
-    /// What the model does before the search: [`Model::narrow`](crate::Model::narrow).
+    /// Let the model simplify the operations before the search, with
+    /// [`Model::narrow`](crate::Model::narrow).
     pub narrow: bool,
-    /// States that the model calls indistinguishable are one:
+    /// Merge the states that the model declares indistinguishable, with
     /// [`Model::quotient`](crate::Model::quotient).
     pub quotient: bool,
-    /// A search that leaves nothing out comes first, as long as it is cheap. Without it, narrow ones that
-    /// go back begin at once, in strides for a few operations: how large histories are searched, made small.
+    /// Start with the exact search, and continue it for as long as it is cheap. Without this, the
+    /// narrow, backtracking search starts immediately with tiny thresholds, so that a small history
+    /// is searched in the same way as a large one.
     pub exact_first: bool,
 }
 

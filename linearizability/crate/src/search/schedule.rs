@@ -7,11 +7,11 @@ use crate::numbering::Numbering;
 /// One event of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// A surely executed operation becomes pending.
+    /// An operation of known outcome becomes pending.
     Call { operation: u32 },
-    /// It must have taken effect by now.
+    /// The operation must have taken effect by now.
     Return { operation: u32 },
-    /// An unknown operation of that kind becomes possible.
+    /// An operation of unknown outcome, which belongs to `kind`, may take effect from now on.
     Offer { operation: u32, kind: u32 },
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct Schedule {
     pub(crate) events: Vec<Event>,
     /// The number of each operation's action.
     pub(crate) actions: Vec<u32>,
-    /// The slot of each operation that surely happened, while it is pending.
+    /// The slot that each operation of known outcome occupies while it is pending.
     pub(crate) slots: Vec<u16>,
     /// The event at which each operation returns.
     pub(crate) deadlines: Vec<u32>,
@@ -31,12 +31,12 @@ pub(crate) struct Schedule {
     pub(crate) kinds: Vec<u32>,
     /// The unknown operations of each kind, in the order of invocation.
     pub(crate) offers: Vec<Vec<u32>>,
-    /// How many surely executed operations are pending at once, at most.
+    /// The maximum number of operations of known outcome that are pending at once.
     pub(crate) pending_max: usize,
 }
 
 impl Schedule {
-    /// The schedule, and the actions by number.
+    /// Builds the schedule, and returns it with the numbering of the actions.
     pub(crate) fn new<'a, M: Model>(
         operations: &'a [Operation<M::Action>],
         model: &M,
@@ -115,7 +115,8 @@ impl Schedule {
 /// A time, and the operation that was invoked or returned then.
 pub(crate) type Moment = (u64, u32);
 
-/// The operations in the order of time, and whether it is that of their return.
+/// Merges calls and returns in time order. Yields each operation's position, and whether the event
+/// is its return.
 ///
 /// At equal times calls come before returns, since closed intervals that touch are concurrent.
 pub(crate) fn in_order(
@@ -138,7 +139,8 @@ pub(crate) fn in_order(
     })
 }
 
-/// Sorts by insertion as long as that is cheap: recorded histories are nearly sorted.
+/// Uses insertion sort, because recorded histories are nearly sorted. Falls back to a general sort
+/// if that takes too many moves.
 fn sort(moments: &mut [Moment]) {
     let mut moves_left = moments.len() * 8;
     for at in 1..moments.len() {

@@ -7,7 +7,7 @@ pub(crate) struct Slots<const W: usize>([u64; W]);
 impl<const W: usize> Slots<W> {
     pub(crate) const EMPTY: Self = Self([0; W]);
 
-    /// The same slots among more.
+    /// Returns the same set in a wider representation.
     pub(crate) fn widened<const V: usize>(&self) -> Slots<V> {
         let mut words = [0; V];
         words[..W].copy_from_slice(&self.0);
@@ -36,12 +36,12 @@ impl<const W: usize> Slots<W> {
         self.0.iter().zip(other.0).all(|(word, all)| word & !all == 0)
     }
 
-    /// Whether they have a slot in common.
+    /// Returns whether the two sets have a slot in common.
     pub(crate) fn meets(&self, other: &Self) -> bool {
         self.0.iter().zip(other.0).any(|(word, their)| word & their != 0)
     }
 
-    /// The slots in both.
+    /// Returns the intersection of the two sets.
     pub(crate) fn both(mut self, other: &Self) -> Self {
         for (word, their) in self.0.iter_mut().zip(other.0) {
             *word &= their;
@@ -49,7 +49,7 @@ impl<const W: usize> Slots<W> {
         self
     }
 
-    /// How many there are.
+    /// Returns the number of slots in the set.
     pub(crate) fn count(&self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
     }

@@ -1,18 +1,19 @@
-//! A shortcut for histories of a few operations, as a model checker has by the million: a plain
-//! depth-first search for a legal order, without allocation (Wing and Gong 1993, section 4). It
-//! only ever says *legal*; whatever it does not find so goes to the real search.
+//! A shortcut for histories of only a few operations, which a model checker produces by the
+//! million. It is a plain depth-first search for a legal order, and the search itself does not
+//! allocate (Wing and Gong 1993, section 4). It can only show that a history is *legal*. Every
+//! other history goes to the full search.
 
 use crate::history::Operation;
 use crate::model::{Model, Nature};
 use crate::sort;
 
-/// Longer histories are not tried.
+/// The maximum number of operations in a history for which the shortcut is tried.
 pub(crate) const OPERATIONS_MAX: usize = 12;
 
-/// Enough for any small history that is not contrived.
+/// The step limit, which is enough for any small history that is not contrived.
 const STEPS_MAX: u32 = 512;
 
-/// Operations on one key that have not been placed.
+/// The state of the depth-first search, which handles one key at a time.
 struct Tiny<'a, M: Model> {
     history: &'a [Operation<M::Action>],
     model: &'a M,
@@ -42,7 +43,8 @@ pub(crate) fn legal_order<M: Model>(
         if !tiny.place(of_key, &model.initial()) {
             return None;
         }
-        // The moment of an operation: not before any that stands before it was invoked.
+        // An operation's linearization point is the latest invocation among itself and the
+        // operations before it.
         let mut point = 0;
         for at in tiny.order[..tiny.placed].iter().map(|at| usize::from(*at)) {
             point = history[at].invoked.max(point);
@@ -57,7 +59,8 @@ pub(crate) fn legal_order<M: Model>(
 }
 
 impl<M: Model> Tiny<'_, M> {
-    /// Places all of `left` that surely happened, from `state` on.
+    /// Tries to order all operations of known outcome in the set `left`, starting from `state`.
+    /// Returns whether it succeeded.
     fn place(&mut self, left: u16, state: &M::State) -> bool {
         let mut deadline = None;
         for at in members(left) {
@@ -87,7 +90,8 @@ impl<M: Model> Tiny<'_, M> {
             }
             self.placed -= 1;
             if pure {
-                // It is legal here and changes nothing: no order needs it later.
+                // A pure operation that is legal here can always be placed here, so no other choice
+                // can succeed either.
                 return false;
             }
         }

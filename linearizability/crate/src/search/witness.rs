@@ -1,5 +1,5 @@
-//! The evidence for *legal*: which operation took effect when, as a tree that all configurations
-//! share, and the linearization read out of it.
+//! Records the evidence for a legal verdict. A configuration's *witness* is the sequence of steps
+//! that led to it. All witnesses share one tree, from which the linearization is reconstructed.
 
 use super::schedule::{Event, Schedule};
 use crate::model::Nature;
@@ -32,12 +32,13 @@ pub(crate) struct Witnesses {
 }
 
 impl Witnesses {
-    /// Before the first step, with room for that many.
+    /// Creates an empty tree with capacity for `steps` steps.
     pub(crate) fn with_room(steps: usize) -> Self {
         Self { steps: Vec::with_capacity(steps) }
     }
 
-    /// Adds a step after `parent`, taken at the event of that number.
+    /// Adds a step after `parent`, taken at the event with number `event`, and returns the new
+    /// step's index.
     pub(crate) fn push(&mut self, parent: u32, operation: u32, event: usize, deed: Deed) -> u32 {
         let place = u32::try_from(self.steps.len()).expect("the search stops at far fewer");
         let event = u32::try_from(event).expect("no more than two events an operation");
@@ -45,7 +46,7 @@ impl Witnesses {
         place
     }
 
-    /// Bytes held.
+    /// Returns the number of bytes allocated.
     pub(crate) fn bytes(&self) -> usize {
         self.steps.capacity() * size_of::<Step>()
     }
@@ -56,8 +57,8 @@ impl Witnesses {
 
     /// Forgets all steps that none of `tips` needs, and renumbers the tips.
     ///
-    /// A parent stands before its child, so one walk from the end marks and one from the start
-    /// moves.
+    /// A parent is always stored before its children. One backward pass therefore marks the needed
+    /// steps, and one forward pass compacts them.
     pub(crate) fn forget_unneeded<'a>(&mut self, tips: impl Iterator<Item = &'a mut u32>) {
         let mut tips: Vec<&mut u32> = tips.filter(|tip| **tip != ROOT).collect();
         let mut needed = vec![false; self.steps.len()];
@@ -92,8 +93,8 @@ impl Witnesses {
     /// The order of the operations in the witness that ends at `tip`: pairs of an operation and
     /// the event at which it took effect.
     ///
-    /// An operation with neither deed was hidden: it is total, and a constant write took effect
-    /// while it was pending. It goes just before the first such write.
+    /// An operation that was neither used nor met was hidden: it is total, and a constant write
+    /// took effect while it was pending. It is placed just before the first such write.
     pub(crate) fn order(
         &self,
         tip: u32,

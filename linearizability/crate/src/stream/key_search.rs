@@ -1,4 +1,4 @@
-//! The search on one key up to now, for a stream.
+//! The incremental search on one key of a stream.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,18 +7,20 @@ use crate::model::{Model, Nature};
 use crate::search::streaming::{Automaton, Front, Living, Pending, Search, Width};
 use crate::search::{Limits, Rules, Shortage};
 
-/// Configurations of a key at most; beyond that the cheapest ones are kept.
+/// The maximum number of configurations for a key. Beyond this, only the cheapest are kept.
 const WIDTH: usize = 4096;
 
-/// States and actions of a key that have numbers, before the unused ones lose theirs. With
-/// more of them the tables of a few keys outgrow the processor's nearest memory.
+/// The number of interned states and actions of a key at which the unused ones are released. With
+/// more of them, the tables of a few keys no longer fit in the first-level cache.
 const NUMBERS_MAX: usize = 1 << 9;
 
 /// Why a search goes no further.
 pub(super) enum Stop<S> {
-    /// More operations are pending than it has room for. It is as it was before the event.
+    /// More operations are pending than the search has slots for. The search is unchanged by the
+    /// event.
     Full,
-    /// No order survives the return of the operation with this index; the states possible before.
+    /// No order survives the return of the operation with this index. Also holds the states that
+    /// were possible just before.
     Dead(usize, Vec<S>),
     /// The return of the operation with this index could not be decided.
     Short(usize, Shortage),
@@ -30,9 +32,10 @@ pub(super) struct KeySearch<M: Model, const W: usize> {
     front: Front<W>,
     free: Vec<usize>,
     slots: usize,
-    /// Unknown operations in the order of invocation: that time, their action and their index.
+    /// The operations of unknown outcome in the order of invocation. Each entry holds the
+    /// invocation time, the action and the index.
     expiring: VecDeque<(u64, u32, usize)>,
-    /// At that many numbers, the unused ones are released.
+    /// The number of interned states and actions at which the unused ones are next released.
     renumber_at: usize,
 }
 
@@ -40,7 +43,7 @@ fn search<M: Model, const W: usize>(
     automaton: Automaton<Living<M>>,
     kinds: (Vec<u32>, Vec<Vec<u32>>),
 ) -> Search<'static, Living<M>, W> {
-    // When equal operations will return is not known.
+    // Turn off rule 4, because a stream does not know when equal operations will return.
     let rules = Rules { earliest_first: false, ..Rules::ALL };
     let limits = Limits { steps: u64::MAX, deadline: None, stop: None };
     let mut search = Search::new(automaton, kinds, rules, limits, None);
@@ -60,7 +63,7 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         }
     }
 
-    /// The same with more room.
+    /// Returns a copy with room for more pending operations.
     pub(super) fn widened<const V: usize>(&self) -> KeySearch<M, V>
     where
         M: Clone,
@@ -76,12 +79,12 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         }
     }
 
-    /// How many unknown operations may still take effect.
+    /// Returns the number of unknown operations that may still take effect.
     pub(super) fn unknown(&self) -> usize {
         self.expiring.len()
     }
 
-    /// An operation that returned becomes pending: in which slot.
+    /// Makes an operation of known outcome pending, and returns its slot.
     pub(super) fn call(
         &mut self,
         operation: &Operation<M::Action>,
@@ -124,7 +127,8 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         (number, automaton.nature(number))
     }
 
-    /// What is in the slot takes effect now or never.
+    /// Handles the return or the expiry of the operation in `slot`, which cannot take effect after
+    /// this point.
     pub(super) fn force(&mut self, slot: usize, index: usize) -> Result<(), Stop<M::State>> {
         let survives = self
             .search
@@ -161,8 +165,8 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         Ok(self.slots - 1)
     }
 
-    /// Unknown operations that were invoked too long before `now` take effect no more: now is their
-    /// last moment, as if they returned, but without an obligation.
+    /// Expires the unknown operations that were invoked more than `expiry` before `now`. Each gets
+    /// a last chance to take effect, as if it returned now, but is not required to.
     pub(super) fn expire(&mut self, now: u64, expiry: u64) -> Result<(), Stop<M::State>> {
         let mut gone = false;
         while let Some((invoked, action, index)) = self.expiring.front().copied() {
@@ -185,7 +189,7 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         Ok(())
     }
 
-    /// Forgets the kinds of which nothing is offered.
+    /// Removes the kinds that have no unknown operations left.
     fn forget_kinds(&mut self) {
         let keep: Vec<bool> = self.front.offered.iter().map(|offered| *offered > 0).collect();
         self.front.keep_kinds(&keep);
@@ -196,14 +200,15 @@ impl<M: Model, const W: usize> KeySearch<M, W> {
         self.search.kinds_changed();
     }
 
-    /// Gives new numbers to the states and actions that are needed.
+    /// Renumbers the states and actions that are still needed, and releases the rest.
     fn renumber(&mut self) {
         let states = self.states();
         let pending = self.front.taken.iter().map(|slot| self.front.pending[slot].action);
         let mut actions: Vec<u32> = pending.chain(self.search.kinds.iter().copied()).collect();
         actions.sort_unstable();
         actions.dedup();
-        // If most are needed, the next time is not soon.
+        // If most numbers are still needed, raise the threshold so that the next renumbering does
+        // not follow immediately.
         self.renumber_at = NUMBERS_MAX.max(2 * (states.len() + actions.len()));
         let manners = self.search.automaton.stepper_mut().keep(&states, &actions);
         self.search.automaton.renumbered(manners);

@@ -22,7 +22,7 @@ pub(super) fn check(
 ) {
     let reads = key.acknowledged(Role::Read);
     let sum = |read: &Call| balances(read).map(|(_, balance)| balance).sum::<i128>();
-    // For each total: how many reads have it, and the first that does.
+    // For each total, the number of reads that have it and the first such read.
     let mut totals = BTreeMap::new();
     for read in reads.clone() {
         totals.entry(sum(&read.1.action)).or_insert((0, read)).0 += 1;

@@ -1,4 +1,5 @@
-//! Reads the operations of a workload. Those that failed are kept: some checks count attempts.
+//! Reads the operations of a workload. Failed operations are kept, because some checks count
+//! attempts.
 
 use rustc_hash::FxHashMap;
 
@@ -11,15 +12,15 @@ use crate::format::{Document, FormatError, Problem, jepsen};
 use crate::history::{EventError, Operation};
 use crate::token::{Names, Token};
 
-/// The most elements, and the most characters, of a value that a description shows.
+/// The maximum number of elements, and of characters, that a description shows of a value.
 const LISTED_MAX: usize = 40;
 const WIDTH_MAX: usize = 160;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Its argument is its value: an add, an enqueue, a transfer.
+    /// An operation whose value is its argument, such as an add, an enqueue or a transfer.
     Write,
-    /// Its result is its value: a read, a dequeue, a drain.
+    /// An operation whose value is its result, such as a read, a dequeue or a drain.
     Read,
 }
 
@@ -52,13 +53,13 @@ pub struct Call {
     pub(super) role: Role,
     pub(super) value: Value,
     pub(super) failed: bool,
-    /// Whether it has Maelstrom's `:final? true`.
+    /// Whether the operation has Maelstrom's mark `:final? true`.
     pub(super) is_final: bool,
     shape: Shape,
 }
 
 impl Call {
-    /// Its independent key; 0 if there are none.
+    /// Returns the operation's independent key, or 0 if the history has no such keys.
     #[must_use]
     pub const fn key(&self) -> Token {
         self.key
@@ -76,7 +77,7 @@ impl Call {
         if let [Token::Number(number)] = self.elements() { i128::from(*number) } else { 0 }
     }
 
-    /// An operation in words: `add 3`, `read -> [1 2]`.
+    /// Describes an operation, for example as `add 3` or `read -> [1 2]`.
     #[must_use]
     pub fn words(operation: &Operation<Self>, names: &Names) -> String {
         let Self { f, role, value, failed, shape, .. } = &operation.action;
@@ -110,7 +111,8 @@ impl Call {
 }
 
 impl Workload {
-    /// The names of its operations, as an error message lists them, and what each is.
+    /// Returns the names of the workload's operations as a list for error messages, and the name,
+    /// role and shape of each operation.
     const fn operations(self) -> (&'static str, &'static [(&'static str, Role, Shape)]) {
         use Role::{Read, Write};
         match self {
@@ -149,11 +151,11 @@ impl Workload {
         }
     }
 
-    /// Reads a history of this workload. In a Jepsen history, a completion needs no invocation if its
-    /// process never has one.
+    /// Reads a history of this workload. In a Jepsen history, a process may have completions
+    /// without invocations, provided that it has no invocations at all.
     ///
     /// # Errors
-    /// Names the first line that is wrong.
+    /// Fails at the first invalid line. The error names the line.
     pub fn read(
         self,
         source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
@@ -294,7 +296,8 @@ impl Shape {
     }
 }
 
-/// Databases also return whole numbers as `5.0` and `5M`.
+/// Parses an integer. Also accepts `5.0` and `5M`, because some databases return integers in those
+/// forms.
 fn integer(value: &Datum) -> Option<i64> {
     if let Datum::Other(text) = value {
         let text = text.trim_end_matches('M');
@@ -309,7 +312,8 @@ fn balance(value: &Datum) -> Option<Option<Token>> {
     if *value == Datum::Nil { Some(None) } else { integer(value).map(|it| Some(it.into())) }
 }
 
-/// The keys of a JSON object are strings, so `"3"` and `3` are one account.
+/// Returns the token of an account. The keys of a JSON object are strings, so `"3"` and `3` are the
+/// same account.
 pub(super) fn account(name: &Datum, names: &mut Names) -> Option<Token> {
     match name.word() {
         Some(word) => Some(word.parse().map_or_else(|_| names.token(word), Token::Number)),

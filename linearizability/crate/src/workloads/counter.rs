@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use super::{Findings, Key, Placed, Role, is_before};
 use crate::token::Token;
 
-/// With more separate ranges of possible sums, the check gives up.
+/// The maximum number of disjoint ranges of possible sums. Beyond this, the check gives up.
 const RANGES_MAX: usize = 1 << 16;
 
 /// Running sums of the increments and of the decrements, by time.
@@ -38,7 +38,8 @@ pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
     let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
     let returned =
         Sums::of(adds.clone().filter_map(|it| Some((it.returned?, it.action.integer()))));
-    // The adds of each process by the time of their return, for reads that begin at that very time.
+    // Index each process's adds by their return time, for reads that the same process invokes at
+    // exactly that time.
     let mut own: FxHashMap<_, Vec<_>> = FxHashMap::default();
     adds.for_each(|it| own.entry((it.process, it.returned)).or_default().push(it));
     for read in key.acknowledged(Role::Read) {
@@ -70,7 +71,8 @@ pub(super) fn final_reads(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut reads: Vec<Placed<'_>> =
         key.acknowledged(Role::Read).filter(|(_, it)| it.action.is_final).collect();
     if !key.0.iter().any(|(_, it)| it.action.is_final) {
-        // Logs do not have the mark: take each process's last read, if it follows all adds.
+        // Log files do not carry the `:final?` mark. Use each process's last read instead, if it
+        // follows all adds.
         let end = adds.clone().map(|it| it.returned.unwrap_or(it.invoked)).max();
         let late = key.acknowledged(Role::Read).filter(|(_, it)| Some(it.invoked) > end);
         let last: FxHashMap<u64, Placed<'_>> = late.map(|read| (read.1.process, read)).collect();

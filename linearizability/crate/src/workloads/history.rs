@@ -1,4 +1,5 @@
-//! The operations of a workload as those of a model, for a check of linearizability.
+//! Converts the operations of a workload to those of a model, so that they can be checked for
+//! linearizability.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ pub fn bank_history(document: &Document<Call>) -> Document<BankAction> {
     })
 }
 
-/// The history of a queue. A drain is a dequeue of each of its elements; one of unknown outcome may
-/// have taken every element.
+/// Converts a history to that of an unordered queue. A drain becomes one dequeue for each of its
+/// elements. A drain of unknown outcome may have taken every element.
 #[must_use]
 pub fn queue_history(document: &Document<Call>) -> Document<UnorderedAction> {
     let calls = || document.operations.iter().map(|it| &it.action);

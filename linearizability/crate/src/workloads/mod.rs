@@ -1,8 +1,8 @@
 //! Jepsen's and Maelstrom's workloads that are judged by an invariant instead of a search.
 //!
-//! Each check has the rules of the checker of that name in `jepsen.checker`, `jepsen.tests` or
-//! Maelstrom, and also rejects a value that no operation can have written. Independent keys are judged
-//! separately.
+//! Each check follows the rules of the checker of the same name in `jepsen.checker`, `jepsen.tests`
+//! or Maelstrom. In addition, it rejects any value that no operation can have written. Independent
+//! keys are checked separately.
 
 mod bank;
 mod calls;
@@ -28,30 +28,34 @@ use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::token::{Names, Token};
 
-/// What is checked.
+/// A workload, which determines the invariant that is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Workload {
     /// Every read of a bank has the same total. [`judge_with_accounts`] also checks its accounts.
     Bank {
-        /// The total; if `None`, the one that most reads have.
+        /// The expected total, or `None` to use the total that most reads have.
         total: Option<i64>,
         /// Whether a balance may be negative.
         negative_balances: bool,
     },
-    /// The last read of a set has every acknowledged element, and only attempted ones.
+    /// The last read of a set contains every element whose add was acknowledged, and no element
+    /// that was never added.
     Set,
-    /// No element of a set that is read all along disappears for good or is read twice at once.
+    /// A set is read throughout the history. No element disappears permanently, and no read
+    /// contains an element twice.
     SetFull,
     /// A set that only grows is linearizable.
     LinearizableSet,
-    /// Each read of a counter lies between what was acknowledged and what was attempted.
+    /// Each read of a counter lies between the sum of the acknowledged adds and the sum of the
+    /// attempted adds.
     CounterBounds,
     /// The final reads of a counter are the acknowledged sum, plus some adds of unknown outcome.
     FinalCounter,
     /// No two reads see two writes in opposite orders.
     LongFork,
-    /// Every acknowledged enqueue is dequeued, and only attempted ones are.
+    /// Every value whose enqueue was acknowledged is eventually dequeued, and no value is dequeued
+    /// unless its enqueue was attempted.
     TotalQueue,
     /// No identifier is generated twice.
     UniqueIds,
@@ -63,11 +67,11 @@ pub enum Workload {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Report {
-    /// The verdict. A legal one has no order.
+    /// The verdict. A legal verdict does not include an order.
     pub judgement: Judgement,
     /// The kinds of violations, and how often each occurs.
     pub violations: BTreeMap<&'static str, usize>,
-    /// What the verdict assumes or tolerates.
+    /// Notes on what the verdict assumes or tolerates.
     pub notes: Vec<String>,
 }
 
@@ -87,7 +91,8 @@ struct Findings<'a> {
     names: &'a Names,
     /// The value with which every counter or register starts.
     initial: Option<Token>,
-    /// The first violation of each kind: the operations, the failing one last, and a sentence.
+    /// The first violation of each kind. Each entry holds the kind, the positions of the operations
+    /// with the failing one last, and a description.
     first: Vec<(&'static str, Vec<usize>, String)>,
     counts: BTreeMap<&'static str, usize>,
     undecided: Option<String>,
@@ -123,7 +128,7 @@ impl Findings<'_> {
 struct Key<'a>(Vec<Placed<'a>>);
 
 impl<'a> Key<'a> {
-    /// Those of a role, whatever their outcome.
+    /// Returns the operations with this role, regardless of their outcome.
     fn attempted(&self, role: Role) -> impl Iterator<Item = Placed<'a>> + Clone {
         self.0.iter().copied().filter(move |(_, it)| it.action.role == role)
     }
@@ -139,12 +144,13 @@ pub fn judge(document: &Document<Call>, workload: Workload) -> Report {
     judge_with_accounts(document, workload, None)
 }
 
-/// The accounts of a bank by the `:accounts` of its test map, in the `names` of its history.
+/// Converts the `:accounts` of a bank's test map to tokens, using the `names` of its history.
 pub fn accounts(listed: &[Datum], names: &mut Names) -> BTreeSet<Token> {
     listed.iter().filter_map(|account| calls::account(account, names)).collect()
 }
 
-/// As [`judge`], and the reads of a bank may have only these [`accounts`], if they are known.
+/// Like [`judge`], but if [`accounts`] are given, a bank's reads must not contain any other
+/// account.
 #[must_use]
 pub fn judge_with_accounts(
     document: &Document<Call>,
@@ -154,8 +160,8 @@ pub fn judge_with_accounts(
     judge_all(document, workload, accounts, None)
 }
 
-/// As [`judge`], for counters or for the registers of [`Workload::LongFork`] that start with the value `initial`.
-/// The other workloads have no initial value, and a counter's must be a number. Any other is ignored.
+/// Like [`judge`], for counters or for the registers of [`Workload::LongFork`] that start with the
+/// value `initial`. The other workloads ignore `initial`, and so do counters if it is not a number.
 #[must_use]
 pub fn judge_from(document: &Document<Call>, initial: Option<Token>, workload: Workload) -> Report {
     judge_all(document, workload, None, initial)

@@ -57,8 +57,8 @@ pub(super) fn final_read(key: &Key<'_>, findings: &mut Findings<'_>) {
     unfounded(key, findings);
 }
 
-/// Reports each element of a read that no add can have put there: there was none, it failed, or it was
-/// invoked after the read had returned.
+/// Reports each element of a read that no add can explain, because the element was never added, or
+/// its add failed or was invoked after the read had returned.
 pub(super) fn unfounded(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut first_add = FxHashMap::default();
     for add in key.attempted(Role::Write).filter(|(_, it)| !it.action.failed) {
@@ -73,12 +73,14 @@ pub(super) fn unfounded(key: &Key<'_>, findings: &mut Findings<'_>) {
     }
 }
 
-/// An element is *known* once its add, or a read that has it, has returned. It is *lost* if the read
-/// that was invoked last lacks it and was invoked after that.
+/// Implements Jepsen's `set-full` check. An element is *known* once its add, or a read that
+/// contains it, has returned. It is *lost* if the last read was invoked after that and does not
+/// contain it.
 pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
     let reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
     let Some(last) = reads.last().copied() else { return findings.undecided(NEVER_READ) };
-    // For each element: when its first add was invoked, and what first made it known.
+    // For each element, the invocation time of its first add, and the operation that first made it
+    // known.
     let mut elements: FxHashMap<Token, (u64, Option<Placed<'_>>)> = FxHashMap::default();
     for add in key.attempted(Role::Write) {
         elements.entry(element(add)).or_insert((add.1.invoked, None));
@@ -133,9 +135,11 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
     }
 }
 
-/// The reads of a linearizable set are nested. That fixes *layers*: the adds of what the smallest read
-/// has, the smallest reads, the adds of what the next has besides, and so on. Within a layer any order
-/// does, so it remains to check that no operation returned before one of an earlier layer was invoked.
+/// Checks that a grow-only set is linearizable. The reads of such a set are nested, which divides
+/// the operations into *layers*: the adds of the elements of the smallest read, then the smallest
+/// reads, then the adds of the next read's additional elements, and so on. Any order is legal
+/// within a layer. It remains to check that no operation returned before an operation of an earlier
+/// layer was invoked.
 pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
     reads.sort_by_cached_key(|read| contents(*read).len());
@@ -145,7 +149,8 @@ pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     }
     let mut layers: Vec<Vec<Placed<'_>>> = Vec::new();
     let mut previous: Option<(Placed<'_>, FxHashSet<Token>)> = None;
-    // Further adds of an element may take effect at any time from the layer of its first one on.
+    // A repeated add of an element may take effect in the layer of the element's first add, or in
+    // any later layer.
     let mut repeated: Vec<(usize, Placed<'_>)> = Vec::new();
     for read in reads {
         duplicates(key, read, findings);
@@ -175,7 +180,7 @@ pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     unread.sort_unstable_by_key(|(at, _)| *at);
     layers.push(unread);
     let mut repeated = repeated.into_iter().peekable();
-    // Of all earlier layers, the operation that was invoked last.
+    // The operation with the latest invocation among all earlier layers.
     let mut latest: Option<Placed<'_>> = None;
     for (number, layer) in layers.iter().enumerate() {
         let more = std::iter::from_fn(|| repeated.next_if(|(of, _)| *of == number).map(|it| it.1));

@@ -5,7 +5,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Findings, Key, Placed, Role, is_before};
 use crate::token::Token;
 
-/// Each key is written once, so a read that has `x` and lacks `y` shows that `x` was written first.
+/// Checks that no two reads see two writes in opposite orders. Each key is written once, so a read
+/// that sees the write of `x` but not that of `y` shows that `x` was written first.
 pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
     let (mut written, initial) = (FxHashSet::default(), findings.initial);
     let writes = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);

@@ -1,4 +1,4 @@
-//! Blocks in the order in which they can take effect.
+//! Sorts blocks into the order in which they can take effect, and detects conflicts between them.
 
 use super::{Cluster, KeyState, NONE, Status, Swap};
 
@@ -9,14 +9,14 @@ pub(super) struct Blocks {
 
 /// A block: a cluster, and those of the compare-and-sets that follow it.
 ///
-/// The order is that of the proof: a block takes its place at the earlier one of `first` and
-/// `last`, and where two share it, the one without two operations that exclude each other comes
-/// first.
+/// Blocks are ordered as in the proof, by the earlier of `first` and `last`. On a tie, a block
+/// whose operations all overlap comes before a block in which `first` is before `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Block {
     /// The earlier one of `first` and `last`.
     pub(super) place: u64,
-    /// Whether `first` is before `last`, and the number of the first cluster.
+    /// The top bit is set if `first` is before `last`. The other bits hold the number of the
+    /// block's first cluster.
     forward_and_cluster: u32,
 }
 
@@ -34,7 +34,8 @@ impl Block {
 }
 
 impl Blocks {
-    /// Makes blocks of clusters and sorts them; what contradicts itself makes its key illegal.
+    /// Builds the blocks from the clusters and sorts them. A block that contradicts itself makes
+    /// its key illegal.
     pub(super) fn new(clusters: &mut [Cluster], states: &mut [KeyState], swaps: &[Swap]) -> Self {
         if !swaps.is_empty() {
             merge_swaps(clusters, states, swaps);
@@ -68,11 +69,12 @@ impl Blocks {
     }
 }
 
-/// Fewer blocks are sorted by comparing.
+/// The minimum number of blocks for a bucket sort. Fewer blocks are sorted by comparison.
 const BUCKETS_MIN: usize = 256;
 
-/// Sorts blocks: into buckets of equal spans of time first, which costs two walks where blocks are
-/// spread evenly, as those of a recorded history are, and harms little where not.
+/// Sorts blocks, by first distributing them into buckets that cover equal spans of time. This takes
+/// two passes if the blocks are spread evenly, as they are in a recorded history, and adds little
+/// cost if they are not.
 fn in_order(blocks: Vec<Block>) -> Vec<Block> {
     let places = blocks.iter().map(|block| block.place);
     let (Some(least), Some(most)) = (places.clone().min(), places.max()) else { return blocks };
@@ -146,15 +148,17 @@ fn merge_swaps(clusters: &mut [Cluster], states: &mut [KeyState], swaps: &[Swap]
     }
 }
 
-/// The earliest return and the latest invocation of a block that goes on with cluster `next`, if
-/// its parts can follow each other; and how many those are.
+/// Extends a block by the chain of clusters that starts at `next`. Returns the block's earliest
+/// return and latest invocation, or `None` if real time contradicts the order of the chain. Also
+/// returns the number of clusters in the chain.
 fn follow(
     clusters: &[Cluster],
     (mut first, mut last): (u64, u64),
     mut next: u32,
 ) -> (Option<(u64, u64)>, usize) {
     let (mut length, mut possible) = (0, true);
-    // No circle: each compare-and-set found one value only.
+    // This loop ends: each compare-and-set found only one value, so a chain from the start of a
+    // block has no cycle.
     while next != NONE {
         let cluster = &clusters[next as usize];
         possible &= cluster.first >= last;
@@ -166,8 +170,8 @@ fn follow(
     (possible.then_some((first, last)), length)
 }
 
-/// A compare-and-set that no block leads to found a value that came, in the end, from itself: its
-/// key is illegal.
+/// Marks a key as illegal if it has a compare-and-set that no block leads to. The value that such
+/// an operation found ultimately came from the operation itself.
 fn refute_loose(clusters: &[Cluster], states: &mut [KeyState], swaps: &[Swap]) {
     let mut reached = vec![false; clusters.len()];
     let starts = clusters.iter().filter(|cluster| cluster.status == Status::Head);
@@ -195,7 +199,7 @@ mod tests {
             for spread in [0, 3, 10, 40, 63] {
                 let block = |number: u32| {
                     let mixed = u64::from(number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-                    // Most of them in few places, some far away.
+                    // Most blocks are concentrated in a few places, and some lie far away.
                     let place =
                         mixed >> (63 - if number.is_multiple_of(16) { spread } else { spread / 4 });
                     Block::new(number, place, place + u64::from(number % 2))

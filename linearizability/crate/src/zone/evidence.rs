@@ -1,4 +1,4 @@
-//! Linearizations from blocks.
+//! Builds a linearization from the sorted blocks.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,15 @@ use crate::sort;
 
 use super::{Decided, Finding, KeyState, NONE};
 
-/// Operations in their order: the moment of each, and its position.
+/// A linearization, as pairs of a linearization point and a position in the history.
 pub(crate) type Placed = Vec<(u64, u32)>;
 
 impl<M: Model> Decided<'_, M> {
-    /// Linearizes all legal keys, and those eased ones where that fits. Keys where it does not
-    /// become unsuitable.
+    /// Linearizes all legal keys, and those eased keys whose omitted operations fit into the order.
+    /// The other eased keys become `Unsuitable`.
     ///
-    /// Within a key the operations stand in their order; their moments lie in their intervals and
-    /// never decrease.
+    /// The operations of each key appear in linearization order. Their linearization points lie
+    /// within their intervals and never decrease.
     pub(crate) fn linearize(&mut self) -> Placed {
         let history = self.zones.history;
         let mut reads = std::mem::take(&mut self.zones.reads);
@@ -48,7 +48,8 @@ impl<M: Model> Decided<'_, M> {
         placed
     }
 
-    /// Puts what was left out into the order of the rest, where it can.
+    /// Inserts the omitted operations of each eased key into the order of its other operations,
+    /// where possible.
     fn fit_eased(&mut self, mut eased: BTreeMap<u32, Placed>, placed: &mut Placed) {
         let mut left_out: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
         for (key, at) in &self.zones.left_out {
@@ -66,8 +67,8 @@ impl<M: Model> Decided<'_, M> {
         }
     }
 
-    /// Puts operations that change nothing into an order, each as early as it can be; and checks
-    /// every condition on the way.
+    /// Inserts the read-only operations `left_out` into the order `rest`, each as early as
+    /// possible, and checks every step against the model. Returns `None` if they do not fit.
     fn fit(&self, rest: &[(u64, u32)], mut left_out: Vec<u32>) -> Option<Placed> {
         let (history, model) = (self.zones.history, self.zones.model);
         sort_by_invocation(&mut left_out, &|at| history[at as usize].invoked);
@@ -107,7 +108,7 @@ impl<M: Model> Decided<'_, M> {
         if !waiting.is_empty() {
             return None;
         }
-        // Within a gap they were put in no order.
+        // The operations that were inserted between two others are not yet sorted by their points.
         sort::by_first(&mut whole);
         Some(whole)
     }
@@ -137,10 +138,10 @@ fn sort_by_invocation(positions: &mut [u32], invoked: &dyn Fn(u32) -> u64) {
     positions.sort_unstable_by_key(|at| invoked(*at));
 }
 
-/// Operations put in order so far.
+/// The state of a linearization that is being built.
 struct Emission<'a, 'b, M: Model> {
     decided: &'a Decided<'b, M>,
-    /// By cluster, and by invocation within a cluster.
+    /// The reads, sorted by cluster and then by invocation.
     reads: &'a [(u32, u32)],
     /// For each cluster, the position in `reads` at which its reads begin, if it has any.
     first_reads: Vec<u32>,

@@ -1,55 +1,60 @@
-//! From a value to the cluster of its write.
+//! An index from each written value to the cluster of its write.
 
 use std::hash::Hasher;
 
 use crate::token::Token;
 
-/// Two tables with the same purpose. Values that lie near the first one written, as those of a
-/// counter do, have a place by themselves: neighbours in the history are neighbours in memory. The
-/// others, and those that another key has written too, are hashed. A place holds the number of a
-/// cluster plus one; zero is empty, so that untouched memory costs nothing.
+/// Maps values to clusters with two tables. Values that are close to the first written value, as
+/// those of a counter are, index the array `near` directly, so neighbors in the history are also
+/// neighbors in memory. All other values are hashed, and so are values whose place in `near`
+/// another key has taken. An entry holds the number of a cluster plus one. Zero means empty, so
+/// untouched memory costs nothing.
 ///
-/// The hashed ones come to their table all at once, after the history was read, region by region: one by
-/// one each would cost a miss of the cache. Until then only those written lately are found,
-/// which most reads want.
+/// Hashed values are inserted into their table in bulk after the history has been read, one region
+/// at a time, because inserting them one by one would cost a cache miss each. Until then, only
+/// recently written values can be looked up, which is enough for most reads.
 pub(super) struct Values {
     near: Vec<u32>,
-    /// The value of the first place, and its kind; nothing before the first write.
+    /// The kind of token and the value that correspond to index 0 of `near`. `None` before the
+    /// first write.
     base: Option<(u64, u64)>,
     recent: Vec<Slot>,
     pending: Vec<Pending>,
     far: Far,
 }
 
-/// A part of the hash, to spare most looks at the history, and the cluster plus one.
+/// A tag from the hash, which avoids most lookups in the history, and the number of the cluster
+/// plus one.
 type Slot = (u32, u32);
 
-/// A value that has no place in its table yet.
+/// A hashed value that has not been inserted into its table yet.
 struct Pending {
-    /// Where to start looking for one.
+    /// The slot at which probing starts.
     start: u32,
     tag: u32,
     cluster: u32,
 }
 
-/// An open table with linear probing, at most three quarters full. Eight values in a row share a line
-/// of the cache.
+/// An open-addressing hash table with linear probing, at most three quarters full. Eight
+/// consecutive values share a cache line.
 struct Far {
     slots: Vec<Slot>,
 }
 
-/// Values in a row that are hashed together.
+/// The number of consecutive values that are hashed to adjacent slots.
 const ROW: u64 = 8;
 const ROW_SLOTS: u32 = 8;
 
-/// Slots for the values written lately: 256 KiB, which a cache holds.
+/// The number of slots for recently written values. They take 256 KiB, which fits in the
+/// processor's cache.
 const RECENT: usize = 1 << 15;
 
-/// Slots of a region of the table: 2 MiB, which a cache holds.
+/// The number of slots in one region of the table. They take 2 MiB, which fits in the processor's
+/// cache.
 const REGION: usize = 1 << 18;
 
 impl Values {
-    /// Tables for that many operations, were all of them writes.
+    /// Creates tables that are large enough for `count` operations, even if all of them are writes.
     pub(super) fn for_operations(count: usize) -> Self {
         let far = Far { slots: Vec::new() };
         let near = vec![0; size_for(count)];
@@ -62,13 +67,14 @@ impl Values {
             + self.pending.capacity() * size_of::<Pending>()
     }
 
-    /// The most that [`settle`](Self::settle) holds.
+    /// Returns the peak number of bytes in use during [`settle`](Self::settle).
     pub(super) fn bytes_at_settling(&self) -> usize {
         self.bytes() + size_for(self.pending.len()) * size_of::<Slot>()
     }
 
-    /// Adds a value; false if it is known to be there, which for some only [`settle`](Self::settle) knows.
-    /// `key_of` a cluster; `is_same`: whether a cluster is that of this key and value.
+    /// Adds a value. Returns false if it is already known to be present. Some duplicates are only
+    /// detected later, by [`settle`](Self::settle). `key_of` returns the key of a cluster, and
+    /// `is_same` returns whether a cluster has this key and value.
     pub(super) fn insert(
         &mut self,
         key: u32,
@@ -80,7 +86,7 @@ impl Values {
         let word = word(value);
         let (kind, bits) = word;
         if self.base.is_none() {
-            // Others may be a little smaller than the first one.
+            // Leave some room below the first value, because later values may be slightly smaller.
             self.base = Some((kind, bits.wrapping_sub(self.near.len() as u64 / 8)));
         }
         if let Some(place) = self.place(word) {
@@ -106,8 +112,9 @@ impl Values {
         true
     }
 
-    /// Puts what is hashed into its table, and hands out the clusters whose value was there before.
-    /// `is_same`: whether two clusters are those of the same key and value.
+    /// Inserts the pending values into the hash table, and calls `twice` for each cluster whose
+    /// value was already present. `is_same` returns whether two clusters have the same key and
+    /// value.
     pub(super) fn settle(
         &mut self,
         is_same: impl Fn(u32, u32) -> bool,
@@ -129,7 +136,8 @@ impl Values {
         }
     }
 
-    /// The cluster of a value; before [`settle`](Self::settle) only of some.
+    /// Returns the cluster of a value. Before [`settle`](Self::settle), only near and recently
+    /// written values are found.
     pub(super) fn get(
         &self,
         key: u32,
@@ -153,7 +161,7 @@ impl Values {
         is_same(cluster).then_some(cluster)
     }
 
-    /// The place of a value that is near.
+    /// Returns the index of a value in `near`, if it lies in that array's range.
     fn place(&self, (kind, bits): (u64, u64)) -> Option<usize> {
         let (base_kind, base) = self.base?;
         let place = usize::try_from(bits.wrapping_sub(base)).ok()?;
@@ -196,12 +204,13 @@ impl Far {
     }
 }
 
-/// Slots for that many values, at most three quarters of which will be full.
+/// Returns a table size at which this many values fill at most three quarters of the slots.
 fn size_for(values: usize) -> usize {
     (values + values / 3 + 8).next_power_of_two()
 }
 
-/// Where to start looking, in a table of 2^32 slots, and the rest of the hash.
+/// Hashes a key and a value. Returns the first slot to probe in a table of 2^32 slots, and the rest
+/// of the hash as a tag.
 fn start(key: u32, (kind, bits): (u64, u64)) -> (u32, u32) {
     let hash = mixed((bits / ROW) ^ mixed(u64::from(key) * 4 + kind));
     let half = |bits: u64| u32::try_from(bits).expect("half of 64 bits, or less");
@@ -209,7 +218,7 @@ fn start(key: u32, (kind, bits): (u64, u64)) -> (u32, u32) {
     (row.wrapping_mul(ROW_SLOTS) + in_row, half(hash >> 32) ^ in_row)
 }
 
-/// What a value is, and which one.
+/// Splits a token into its kind and its bits.
 fn word(value: Token) -> (u64, u64) {
     match value {
         Token::Number(number) => (0, number.cast_unsigned()),
@@ -218,7 +227,8 @@ fn word(value: Token) -> (u64, u64) {
     }
 }
 
-/// A hasher for small keys: multiplies each word, and folds in the end. Not against an adversary.
+/// A fast hasher for small keys, which multiplies each word and folds the result at the end. It
+/// does not resist deliberate collisions.
 #[derive(Default)]
 pub(crate) struct Mixer(u64);
 
@@ -256,8 +266,8 @@ impl Hasher for Mixer {
     }
 }
 
-/// Multiplies by an odd number and folds the upper half into the lower one, which alone depends on
-/// all bits.
+/// Multiplies by an odd number, and folds the upper half of the product into the lower half. Only
+/// the upper half depends on all input bits.
 const fn mixed(number: u64) -> u64 {
     let product = (number ^ 0x2545_F491_4F6C_DD1D).wrapping_mul(ODD);
     product ^ (product >> 32)
@@ -272,8 +282,8 @@ mod tests {
 
     use super::*;
 
-    /// Values that lie close together, far apart, below the first one, at the ends of their type; texts
-    /// between numbers.
+    /// Returns a mix of values: close together, far apart, below the first value and at the limit
+    /// of their type, with texts among the numbers.
     fn value(random: u64) -> Token {
         let low = random / 8 % 50;
         match random % 8 {

@@ -7,14 +7,14 @@ pub(crate) use random::Random;
 
 use lincheck::{CellAction, Condition, Operation, PutIfOutcome, Token};
 
-/// What clients ask for.
+/// The mix of operations that the clients issue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mix {
     /// Half reads, the rest puts, conditional puts and deletes.
     #[allow(dead_code, reason = "not every user of this module needs it")]
     Items,
-    /// Half reads, the rest writes and that share of all operations compare-and-sets, of which half
-    /// expect what is there.
+    /// Half of the operations are reads, `swaps_percent` of all are compare-and-sets, and the rest
+    /// are writes. Half of the compare-and-sets expect the current value.
     #[allow(dead_code, reason = "not every user of this module needs it")]
     Registers {
         swaps_percent: u64,
@@ -30,16 +30,17 @@ pub(crate) struct Shape {
     pub(crate) keys: u64,
     pub(crate) processes: u64,
     pub(crate) unknown_per_thousand: u64,
-    /// How many values there are; nothing if all are distinct.
+    /// The number of different values, or `None` if all written values are distinct.
     pub(crate) values: Option<u64>,
     pub(crate) mix: Mix,
-    /// Whether unknown outcomes come in bursts, as faults make them: ten times as many in a tenth
-    /// of the time.
+    /// Whether unknown outcomes come in bursts, as they do during faults: at ten times the rate,
+    /// for a tenth of the time.
     pub(crate) bursts: bool,
 }
 
 impl Shape {
-    /// One key, values of a small domain, refused compare-and-sets that do not tell the old value.
+    /// Returns a shape with one key, five values, and refused compare-and-sets that do not report
+    /// the old value.
     #[allow(dead_code, reason = "not every user of this module needs it")]
     pub(crate) const fn ambiguous(operations: usize, processes: u64, unknown: u64) -> Self {
         Self {
@@ -84,7 +85,7 @@ pub(crate) fn generate(shape: &Shape, seed: u64) -> Vec<Operation<CellAction>> {
     plans.iter().enumerate().map(|(at, plan)| execute(plan, at, shape, &mut cells)).collect()
 }
 
-/// Half of the unknown ones happen.
+/// Executes a planned operation on `cells`. Half of the operations of unknown outcome take effect.
 fn execute(
     plan: &Plan,
     index: usize,
@@ -161,7 +162,7 @@ fn register(
     let Some(found) = cell.filter(|_| kind >= 100 - swaps_percent) else {
         return (CellAction::put(key, value), Some(value));
     };
-    // A value of the domain at random, or one of the last ones.
+    // Pick a random value of the domain or, if values are distinct, one of the most recent values.
     let other = match values {
         Some(values) => (luck / 2 % values).cast_signed(),
         None => (plan.value - 1 - (luck % 20).cast_signed()).max(1),

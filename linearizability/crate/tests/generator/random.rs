@@ -1,4 +1,4 @@
-//! Random numbers that a seed repeats.
+//! A seeded, reproducible random number generator.
 
 /// The generator `SplitMix64` (Steele, Lea, Flood 2014, figure 1).
 pub(crate) struct Random(pub(crate) u64);

@@ -1,13 +1,14 @@
-//! Keys that are hard: one that no search decides soon, and one that is illegal for certain. Shared by a
-//! test and a bench.
+//! Builds two special keys: one that no search decides quickly, and one that is certainly illegal.
+//! Shared by a test and a bench.
 
 use lincheck::{CellAction, Condition, Operation, PutIfOutcome, Token};
 
 use crate::generator::Random;
 
-/// Operations on one key that no search decides soon: as many compare-and-sets at once, between two
-/// of few values each, ask for an Eulerian path; the values that are left once too often and those
-/// that are entered once too often are too many for one.
+/// Returns operations on one key that no search decides quickly. They are `width` concurrent
+/// compare-and-sets among a few values, so a linearization is an Eulerian path in the graph whose
+/// edges are those operations. Too many values have unequal numbers of incoming and outgoing edges
+/// for such a path to exist.
 pub(crate) fn exponential(key: i64, width: i64, random: &mut Random) -> Vec<Operation<CellAction>> {
     let key = Token::from(key);
     let cas = |number: i64, from: u64, to: u64| {
@@ -24,7 +25,8 @@ pub(crate) fn exponential(key: i64, width: i64, random: &mut Random) -> Vec<Oper
     history
 }
 
-/// Writes of two values in turn, one after the other, and a read of each at the end.
+/// Returns sequential writes that alternate between two values, followed by a read of each value.
+/// One of the two reads must be stale.
 pub(crate) fn stale(key: i64, operations: u64) -> Vec<Operation<CellAction>> {
     let key = Token::from(key);
     let at = |number: u64, action| Operation::new(0, action, 10 * number, Some(10 * number + 1));

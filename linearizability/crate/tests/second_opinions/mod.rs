@@ -1,11 +1,12 @@
-//! The same question to the checker as a whole, to its search alone, and to the search without one
-//! of its rules: each is an oracle for the others.
+//! Checks one history in several ways: with the whole checker, with its search alone, and with the
+//! search minus one of its rules. Each serves as an oracle for the others.
 
 use lincheck::{
     Budget, Model, Nature, Operation, Rules, Verdict, check, check_by_search, check_quickly,
 };
 
-/// The search with all rules but one, and with none; and the narrow searches of the latter.
+/// Returns the rule sets to compare: all rules, all but one, and none, as well as variants that
+/// start with the narrow search.
 pub(crate) fn rule_sets() -> Vec<Rules> {
     const ALL: Rules = Rules::ALL;
     vec![
@@ -25,10 +26,11 @@ pub(crate) fn rule_sets() -> Vec<Rules> {
     ]
 }
 
-/// The same object, but the model promises less about some actions; it must make no difference.
+/// A wrapper that weakens the promises that a model makes about some actions. This must not change
+/// any verdict.
 pub(crate) struct Cautious<'a, M> {
     model: &'a M,
-    /// What it says less of: actions of this nature.
+    /// Actions of this nature are reported as `Nature::Partial`.
     about: Nature,
 }
 
@@ -55,7 +57,7 @@ impl<M: Model> Model for Cautious<'_, M> {
     }
 }
 
-/// Verdicts by models that promise less: whether each is legal.
+/// Checks a history with each weakened model, and returns whether each verdict is legal.
 pub(crate) fn cautious_verdicts<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
@@ -69,7 +71,8 @@ pub(crate) fn cautious_verdicts<M: Model>(
     natures.into_iter().map(verdict).collect()
 }
 
-/// All verdicts on a history.
+/// Returns the verdicts of the whole checker, of the search with each rule set, and of the quick
+/// search if it applies.
 pub(crate) fn verdicts<M: Model>(history: &[Operation<M::Action>], model: &M) -> Vec<Verdict<M>> {
     let budget = Budget::unlimited();
     let mut verdicts = vec![check(history, model, &budget)];

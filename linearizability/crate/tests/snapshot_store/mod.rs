@@ -8,7 +8,8 @@ use crate::generator::Random;
 
 const CLIENTS: u64 = 10;
 
-/// So many keys are in use at a time; each is replaced by a new one after so many writes.
+/// The number of keys in use at a time. Each is replaced by a new key after `WRITES_PER_KEY`
+/// writes.
 const KEYS: u64 = 100;
 const WRITES_PER_KEY: u64 = 32;
 

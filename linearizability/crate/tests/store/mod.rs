@@ -1,6 +1,7 @@
-//! Porcupine's key-value histories without partitioning: all keys in one state, which the search
-//! knows nothing of but what is legal and what changes nothing. A state is a small number for each
-//! key, that of its text; hopeless texts (see [`Observed`]) are one. Shared by a test and a bench.
+//! A model for checking Porcupine's key-value histories without partitioning them by key. All keys
+//! are in one state, and the search only knows which actions are legal and which change nothing. A
+//! state holds the number of each key's text, and all hopeless texts (see [`Observed`]) share one
+//! number. Shared by a test and a bench.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use lincheck::models::key_value::Observed;
 use lincheck::{KeyValue, KeyValueAction, KeyValueCall, Model, Nature, Operation, Token};
 
-/// More keys are in no history that this is for.
+/// The maximum number of keys in the histories that this model is used for.
 const KEYS_MAX: usize = 16;
 
-/// The step has not been asked for yet; it is illegal.
+/// Marks a step that has not been computed yet. `ILLEGAL` marks an illegal step.
 const UNKNOWN: u16 = u16::MAX;
 const ILLEGAL: u16 = u16::MAX - 1;
 
@@ -24,17 +25,17 @@ pub(crate) struct Store {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Numbered {
     key: u16,
-    /// Among those on its key.
+    /// The number of the action among the actions on its key.
     action: u16,
 }
 
-/// One key.
+/// The numbered actions, texts and transitions of one key.
 struct Table {
     actions: Vec<KeyValueAction>,
     observed: Observed,
     texts: Vec<Arc<str>>,
     numbers: BTreeMap<Arc<str>, u16>,
-    /// For each text a row of what comes of each action.
+    /// For each text, a row with the result of each action.
     rows: Vec<Vec<u16>>,
 }
 
@@ -62,7 +63,7 @@ impl Table {
     }
 }
 
-/// The object of a history, and the history by numbers.
+/// Builds the model for a history, and converts the history to numbered actions.
 pub(crate) fn store(history: &[Operation<KeyValueAction>]) -> (Store, Vec<Operation<Numbered>>) {
     let mut keys: BTreeMap<Token, u16> = BTreeMap::new();
     let mut actions: Vec<Vec<KeyValueAction>> = Vec::new();
