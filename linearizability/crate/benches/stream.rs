@@ -1,9 +1,14 @@
-//! Question: how many operations does the streaming check take per CPU second, and what does it keep?
+//! Measures how many operations the streaming check processes per CPU second, and how much it keeps
+//! in memory.
 //!
-//! Workload: clients on 10 keys that always have an operation open, half reads, half writes of values
-//! that are distinct or of a domain of five; outcomes known, or 1 % unknown for 20 operations' time. It is made
-//! while it is checked; its own time is measured first and taken off. CPU time of one thread.
-//! `cargo bench -p ringleader-lincheck --bench stream`; an argument is the number of operations.
+//! Workload: clients that always have an operation open, on 10 keys. Half of the operations are
+//! reads and half are writes, either of distinct values or of five values. Either all outcomes are
+//! known, or 1 % are unknown and expire after the duration of 20 operations.
+//!
+//! The history is generated while it is checked, so the time for generating it is measured first
+//! and subtracted. The result is the CPU time of one thread. Run
+//! `cargo bench -p ringleader-lincheck --bench stream`, optionally with the number of operations as
+//! an argument.
 
 use lincheck::history::Event;
 use lincheck::random::Random;
