@@ -48,6 +48,8 @@ fn task(key: Key, range: StoredRange, reader: Option<StoredReader>) -> HostActio
 ///
 /// The host's readers of old log entries.
 ///
+/// The host's readers of old log entries.
+///
 /// Invariant: `busy` and `idle` together have at most [`LOG_READERS_MAX`] keys.
 #[derive(Default)]
 pub(super) struct LogReads {

@@ -97,7 +97,8 @@ impl Backups {
         })
     }
 
-    /// Creates the table if need be, and loads the next file. A restore from another backup is only described.
+    /// Runs one step of a restore: creates the table if necessary, and loads the next file. If the
+    /// target is being restored from another backup, only describes that restore.
     pub async fn restore_kv(
         &self,
         kv: &Kv,
