@@ -250,7 +250,7 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
 
 /// Starts a single node that accepts its clock as correct, like a node whose clock has been wrong
 /// for a long time.
-fn start_believing(cluster: &Cluster, offset_ms: i64) -> Node {
+fn start_accepting(cluster: &Cluster, offset_ms: i64) -> Node {
     cluster.forget_time(0);
     set_clock(cluster, 0, 1, offset_ms);
     let first = (!cluster.path("data-0").exists()).then_some("--bootstrap");
@@ -262,7 +262,7 @@ fn start_believing(cluster: &Cluster, offset_ms: i64) -> Node {
 #[ignore = "slow"]
 fn a_step_of_all_clocks_is_reported_and_expires_nothing() {
     let cluster = Cluster::new(1, "");
-    let node = start_believing(&cluster, 0);
+    let node = start_accepting(&cluster, 0);
     cluster.create_table("songs");
     let expiry = json!({"Enabled": true, "AttributeName": "until"});
     cluster.call(
@@ -292,7 +292,7 @@ fn a_step_of_all_clocks_is_reported_and_expires_nothing() {
 #[ignore = "slow"]
 fn streams_and_the_archive_recover_from_a_time_that_was_believed() {
     let cluster = Cluster::new(1, "archive = 'archive'");
-    let node = start_believing(&cluster, 0);
+    let node = start_accepting(&cluster, 0);
     cluster.create_table("songs");
     let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
     let table = cluster.call(
@@ -304,12 +304,12 @@ fn streams_and_the_archive_recover_from_a_time_that_was_believed() {
     cluster.call(0, "PutItem", &song("before"));
     archive_all(&cluster);
     node.stop();
-    let node = start_believing(&cluster, 3_600_000);
+    let node = start_accepting(&cluster, 3_600_000);
     cluster.call(0, "PutItem", &song("during"));
     archive_all(&cluster);
     node.stop();
 
-    let _node = start_believing(&cluster, 0);
+    let _node = start_accepting(&cluster, 0);
     cluster.call(0, "PutItem", &song("after"));
     let soon_s = UNIX_EPOCH.elapsed().unwrap().as_secs() + 600;
     until(|| {
@@ -332,10 +332,10 @@ fn streams_and_the_archive_recover_from_a_time_that_was_believed() {
 fn the_last_write_wins_again_after_a_region_has_believed_a_wrong_time() {
     let ([east, west], [first, _second]) = regions::start();
     first.stop();
-    let first = start_believing(&east, YEAR_MS);
+    let first = start_accepting(&east, YEAR_MS);
     east.call(0, "PutItem", &song("during"));
     first.stop();
-    let _first = start_believing(&east, 0);
+    let _first = start_accepting(&east, 0);
     until(|| has(&west, "during"));
 
     let switch =

@@ -37,7 +37,7 @@ pub(crate) enum Input {
     /// A request to assign a peer list to a group.
     Assign {
         group: GroupId,
-        roster: PeerList,
+        peer_list: PeerList,
         create: bool,
         reply: oneshot::Sender<Result<(), AssignRefusal>>,
     },

@@ -277,7 +277,7 @@ pub(crate) const SNAPSHOT_STUCK_TICKS: u32 = 20;
 pub(crate) const STALL_TICKS: u32 = 120;
 
 /// The number of ticks without a ping or a pong after which a relay is no longer used.
-pub(crate) const DETOUR_TICKS: u32 = 4;
+pub(crate) const RELAY_ROUTE_TICKS: u32 = 4;
 
 /// The number of ticks for which a node searches for a relay to a peer whose address is unknown.
 pub(crate) const WANTED_TICKS: u32 = 20;
@@ -287,8 +287,8 @@ pub(crate) const PINGS_PER_TICK: usize = 64;
 
 /// The rule for health levels: a disk or link is rated as failed after 1.5 s of slow samples, and
 /// as healthy again after 10 s of quick samples.
-pub(crate) const GRADING: ringleader_core::host::fitness::Grading =
-    ringleader_core::host::fitness::Grading { strikes: 6, probation: 40 };
+pub(crate) const GRADING: ringleader_core::host::replica_health::Grading =
+    ringleader_core::host::replica_health::Grading { strikes: 6, probation: 40 };
 
 /// A log commit counts as quick if it takes less than this, and as slow if it takes at least
 /// `DISK_SLOW`, which is longer than the usual election timeout. The gap between the two is wide

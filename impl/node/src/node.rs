@@ -15,7 +15,7 @@ use crate::waits::Waits;
 use crate::wal::{Journal, Journals};
 use bytes::Bytes;
 use ringleader_core::group::Change;
-use ringleader_core::host::witness::Runs;
+use ringleader_core::host::data_loss::Runs;
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::{AssignRefusal, Host};
@@ -136,7 +136,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
             Some(ReplicaReport {
                 status: replica.status(),
                 slot: replica.group().id(),
-                roster: host.roster(group).cloned(),
+                roster: host.peer_list(group).cloned(),
                 leader: host.leader(group),
                 learner: replica.group().learner(),
                 asleep: host.is_asleep(group),
@@ -190,12 +190,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
     pub async fn assign(
         &self,
         group: GroupId,
-        roster: PeerList,
+        peer_list: PeerList,
         create: bool,
     ) -> Result<(), AssignRefusal> {
         let (reply, answer) = oneshot::channel();
         // If the driver has ended, the reply is dropped.
-        let _ = self.0.inputs.send(Input::Assign { group, roster, create, reply }).await;
+        let _ = self.0.inputs.send(Input::Assign { group, peer_list, create, reply }).await;
         match answer.await {
             Ok(result) => result,
             Err(_) => std::future::pending().await,
@@ -248,13 +248,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// the returned future.
     #[doc(hidden)]
     #[must_use]
-    pub fn start_witness(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
+    pub fn start_data_loss_detection(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
         let (network, peers) = (Rc::clone(&self.0.network), self.peers());
-        network.witness.start(runs, end, self.store().expect("a witness needs a store"), &peers);
+        network.data_loss.start(runs, end, self.store().expect("a witness needs a store"), &peers);
         Box::pin(async move {
             system::connection_time(GREETING_TIMEOUT).await;
             for peer in peers {
-                network.witness.give_up_on(peer);
+                network.data_loss.give_up_on(peer);
             }
         })
     }
@@ -263,20 +263,20 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// The node must not serve anything until then.
     #[doc(hidden)]
     pub async fn cleared(&self) {
-        self.0.network.witness.cleared().await;
+        self.0.network.data_loss.cleared().await;
     }
 
     /// Waits until a peer shows that this node has lost data, and returns that peer.
     #[doc(hidden)]
     pub async fn contradicted(&self) -> NodeId {
-        self.0.network.witness.contradicted().await
+        self.0.network.data_loss.contradicted().await
     }
 
     /// Returns an epoch under which this node will accept a peer's repaired log.
     #[doc(hidden)]
     #[must_use]
     pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
-        self.0.network.witness.next_epoch(of, unix_ms)
+        self.0.network.data_loss.next_epoch(of, unix_ms)
     }
 
     /// Records the address at which a node listens, and connects to it. The address is saved in the
@@ -436,8 +436,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
     pub fn has_slow_disk(&self, peer: NodeId) -> bool {
         self.0
             .network
-            .fitness(peer)
-            .is_some_and(|it| it.disk == ringleader_core::host::fitness::Grade::Failed)
+            .replica_health(peer)
+            .is_some_and(|it| it.disk == ringleader_core::host::replica_health::HealthLevel::Failed)
     }
 
     /// Starts the store's queued jobs. Call this after changing a view or a record outside the

@@ -243,7 +243,7 @@ async fn prepare<S: ReplicatedState + 'static>(
     to: &mut Asker,
 ) -> Result<(SnapshotMark, S::Snapshot), RepairError> {
     let (local, group) = (&hosted.reader.local, hosted.reader.group);
-    let transfer = local.with_replica(group, |replica| replica.donation(to.from));
+    let transfer = local.with_replica(group, |replica| replica.repair_snapshot(to.from));
     let mut transfer = transfer.flatten().ok_or(RepairError::NotLeader)?;
     let mut no_op = S::no_op();
     loop {
@@ -253,7 +253,7 @@ async fn prepare<S: ReplicatedState + 'static>(
         {
             no_op = None;
         }
-        let offer = local.change_host(|host| host.donate(group, &mut transfer));
+        let offer = local.change_host(|host| host.send_repair_snapshot(group, &mut transfer));
         local.wake_driver();
         match offer.ok_or(RepairError::NotLeader)?? {
             Offer::NotYet => sleep(REPAIR_POLL_INTERVAL).await,

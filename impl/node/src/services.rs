@@ -74,11 +74,11 @@ impl Services {
         service: u8,
         request: Bytes,
     ) -> Result<Bytes, CallError> {
-        let Some(mishap) = system::mishap(Call::Service) else {
+        let Some(failpoint) = system::failpoint(Call::Service) else {
             return self.call_once(to, service, request, CALL_TIMEOUT).await;
         };
         let errors = (CallError::NotSent, CallError::Unknown);
-        Box::pin(mishap.befall(self.call_once(to, service, request, CALL_TIMEOUT), errors)).await
+        Box::pin(failpoint.befall(self.call_once(to, service, request, CALL_TIMEOUT), errors)).await
     }
 
     /// Makes a call, which ends with an unknown outcome if no answer arrives within `time_limit`.

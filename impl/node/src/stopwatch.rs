@@ -9,7 +9,7 @@
 //! from the wait in which it occurred, and is charged to [`Wait::Scheduler`].
 
 use crate::limits::SCHEDULER_SAMPLE_INTERVAL;
-use crate::system::RunQueueDelay;
+use crate::system::SchedulerStatistics;
 use crate::waits::{Finished, SlowRequests, Wait, Waited, Waits};
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::LogIndex;
@@ -95,7 +95,7 @@ pub(crate) struct Stopwatch {
     previous: Cell<Moment>,
     /// The kernel's scheduler statistics for this thread, if available, and the time at which they
     /// were last read.
-    scheduler: Option<(RunQueueDelay, Cell<u64>)>,
+    scheduler: Option<(SchedulerStatistics, Cell<u64>)>,
     /// The batches of each group that cannot be applied yet, oldest first. A batch is kept only
     /// while it or an earlier batch has an open request.
     batches: RefCell<BTreeMap<GroupId, VecDeque<Rc<Batch>>>>,
@@ -105,8 +105,8 @@ pub(crate) struct Stopwatch {
 
 impl Default for Stopwatch {
     fn default() -> Self {
-        let delay = RunQueueDelay::of_this_thread();
-        let unscheduled = delay.as_ref().and_then(RunQueueDelay::micros).unwrap_or(0);
+        let delay = SchedulerStatistics::of_this_thread();
+        let unscheduled = delay.as_ref().and_then(SchedulerStatistics::micros).unwrap_or(0);
         let now = Cell::new(Moment { elapsed: 0, unscheduled });
         Self {
             started: Instant::now(),

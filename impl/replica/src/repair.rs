@@ -2,7 +2,7 @@
 //! damaged replica builds a new store from it.
 //!
 //! The rules are in the core's `group/repair.rs`. The driver transports the snapshot, and
-//! guarantees two things: the damaged replica has stopped before its [`Donation`] begins, and it
+//! guarantees two things: the damaged replica has stopped before its [`RepairSnapshot`] begins, and it
 //! restarts only from a complete store.
 
 use crate::action::LogRecord;
@@ -15,13 +15,17 @@ use ringleader_wire::record;
 /// A snapshot transfer that a leader prepares to repair one replica.
 #[derive(Debug)]
 #[doc(alias = "SnapshotTransfer")]
-pub struct Donation {
+pub struct RepairSnapshot {
     fence: Fence,
     is_for_a_log_replica: bool,
     checkpoint_is_begun: bool,
 }
 
-/// The status of a [`Donation`].
+// The released name.
+#[doc(hidden)]
+pub use self::RepairSnapshot as Donation;
+
+/// The status of a [`RepairSnapshot`].
 #[derive(Debug)]
 pub enum Offer<N> {
     /// The snapshot is not ready. The leader must first apply another command, and then finish a
@@ -39,20 +43,30 @@ impl<S: ReplicatedState> Replica<S> {
     /// Starts a repair snapshot transfer for a replica that has stopped. Returns `None` if this
     /// replica is not the leader.
     #[must_use]
-    pub fn donation(&self, to: ReplicaId) -> Option<Donation> {
+    pub fn repair_snapshot(&self, to: ReplicaId) -> Option<RepairSnapshot> {
         let is_for_a_log_replica = self.group.members().log_replicas.contains(to);
-        self.group.fence().map(|fence| Donation {
+        self.group.fence().map(|fence| RepairSnapshot {
             fence,
             is_for_a_log_replica,
             checkpoint_is_begun: false,
         })
     }
 
+    /// The released name of [`Self::repair_snapshot`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn donation(&self, to: ReplicaId) -> Option<RepairSnapshot> {
+        self.repair_snapshot(to)
+    }
+
     /// Advances the transfer. The driver calls it periodically.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
-    pub fn donate(&mut self, transfer: &mut Donation) -> Result<Offer<S::Snapshot>, StateError> {
+    pub fn send_repair_snapshot(
+        &mut self,
+        transfer: &mut RepairSnapshot,
+    ) -> Result<Offer<S::Snapshot>, StateError> {
         let fence = transfer.fence;
         if self.is_halted() || self.group.fence().map(Fence::term) != Some(fence.term()) {
             return Ok(Offer::Withdrawn);
@@ -69,6 +83,15 @@ impl<S: ReplicatedState> Replica<S> {
             Some(mark) => Offer::Ready(mark, self.state.snapshot()?),
             None => Offer::NotYet,
         })
+    }
+
+    /// The released name of [`Self::send_repair_snapshot`].
+    #[doc(hidden)]
+    pub fn donate(
+        &mut self,
+        transfer: &mut RepairSnapshot,
+    ) -> Result<Offer<S::Snapshot>, StateError> {
+        self.send_repair_snapshot(transfer)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The state machine that a replica applies committed commands to, and its snapshots.
 
 use ringleader_core::group::Membership;
-use ringleader_core::host::Birth;
+use ringleader_core::host::InitialConfig;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_storage::engine::Snapshot;
@@ -65,7 +65,7 @@ pub(crate) fn unless_pending<T>(result: Result<T, StateError>) -> Result<Option<
 #[non_exhaustive]
 pub struct Fork {
     /// The new group and its members.
-    pub birth: Birth,
+    pub birth: InitialConfig,
     /// The id of the view in the node's store that holds the new group's state.
     pub view: u64,
 }
@@ -73,8 +73,8 @@ pub struct Fork {
 impl Fork {
     /// Creates a fork from its fields.
     #[must_use]
-    pub const fn new(birth: Birth, view: u64) -> Self {
-        Self { birth, view }
+    pub const fn new(initial_config: InitialConfig, view: u64) -> Self {
+        Self { birth: initial_config, view }
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) const POSITIONED_TAG: u8 = 0x86;
 
 /// The first byte of a version 3 command that is preceded by the length of a clock jump in its
 /// hold-down period. Requires feature level 7.
-const DOUBTED_TAG: u8 = 0x87;
+const HELD_GAP_TAG: u8 = 0x87;
 
 /// A command that has no effect and is valid at every feature level.
 pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
@@ -140,10 +140,10 @@ pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, En
         return Err(EncodeError::NeedsLevel(FeatureLevel::EIGHTH));
     }
     // A clock jump affects only request tokens, and only transactions have those.
-    let tells_gap = command.doubted_gap_ms > 0
+    let tells_gap = command.held_gap_ms > 0
         && matches!(command.operation, Operation::Transact { .. } | Operation::TwoPhase(_));
     Ok(if level >= FeatureLevel::SEVENTH && tells_gap {
-        encode(&(DOUBTED_TAG, command.doubted_gap_ms, v3::Command::from(command)))?
+        encode(&(HELD_GAP_TAG, command.held_gap_ms, v3::Command::from(command)))?
     } else if level >= FeatureLevel::THIRD {
         encode(&(VERSION_3_TAG, v3::Command::from(command)))?
     } else if level == FeatureLevel::SECOND {
@@ -187,10 +187,10 @@ fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, Decode
 pub fn decode_command(entry: &[u8]) -> Result<Command, DecodeError> {
     match entry {
         [VERSION_3_TAG, content @ ..] => decode::<v3::Command, _>(content),
-        [DOUBTED_TAG, content @ ..] => {
+        [HELD_GAP_TAG, content @ ..] => {
             let (gap_ms, command): (u64, v3::Command) = codec::decode(content, COMMAND_LENGTH_MAX)?;
             let mut command = Command::from(command);
-            command.doubted_gap_ms = gap_ms;
+            command.held_gap_ms = gap_ms;
             Ok(command)
         }
         [VERSION_2_TAG, content @ ..] => decode::<v2::Command, _>(content),

@@ -14,10 +14,10 @@ use crate::codec::{VERSION_3_TAG, encode, no_op};
 use crate::entry::{CommandAnswer, decoded, state_error};
 use crate::{NodeState, TableState};
 use ringleader_core::control::{
-    Agent, Counters, Cut, Extent, Holding, Record, ReplicaReport, State, Step, Update,
+    Agent, Counters, Cut, Extent, RangeReport, Record, ReplicaReport, State, Step, Update,
 };
 use ringleader_core::group::Change;
-use ringleader_core::host::{Birth, GroupId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, PeerList};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::keyspace::awaits_fork;
 use ringleader_core::load::SplitPolicy;
@@ -54,9 +54,16 @@ pub fn took_effect(answer: &Command) -> bool {
 ///
 /// # Errors
 /// When it is too long.
-pub fn birth_entry(birth: Birth, now_unix_ms: u64) -> Result<Command, EncodeError> {
-    partition_entry(partition::Operation::CreateGroup { birth }, now_unix_ms)
+pub fn initial_config_entry(
+    initial_config: InitialConfig,
+    now_unix_ms: u64,
+) -> Result<Command, EncodeError> {
+    partition_entry(partition::Operation::CreateGroup { birth: initial_config }, now_unix_ms)
 }
+
+// The released name.
+#[doc(hidden)]
+pub use self::initial_config_entry as birth_entry;
 
 /// Encodes a partition operation as a log entry.
 #[doc(hidden)]
@@ -116,8 +123,8 @@ pub fn source_of(extent: &Extent) -> Option<Source> {
 #[must_use]
 pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> {
     let replica = host.replica(group)?;
-    let roster = host.roster(group).map_or(0, |it| it.version);
-    let mut report = ReplicaReport::of(group, roster, replica.group());
+    let peer_list = host.peer_list(group).map_or(0, |it| it.version);
+    let mut report = ReplicaReport::of(group, peer_list, replica.group());
     let Some(leader) = &mut report.leader else { return Some(report) };
     // The tables cannot be read while a snapshot is being installed.
     let Some(state) = replica.readable_eventually() else {
@@ -134,7 +141,7 @@ pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> 
             leader.defined.push((table, index.clone(), name.as_str().to_owned()));
         }
         if let Some(owned) = placement.owned.filter(|_| !is_deleted) {
-            leader.holdings.push(Holding::new(Extent::new(table, index, owned), bytes, items));
+            leader.holdings.push(RangeReport::new(Extent::new(table, index, owned), bytes, items));
         }
     }
     Some(report)
@@ -145,7 +152,7 @@ pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> 
 /// next call.
 pub fn advise(
     state: &NodeState,
-    holding: &mut Holding,
+    holding: &mut RangeReport,
     policy: &SplitPolicy,
     now_ms: u64,
     is_throttled: bool,
@@ -210,16 +217,18 @@ pub fn call_for(
         Step::Assign { group, parent: Some(parent), .. } if is_awaited(host, parent, group) => {
             return None;
         }
-        Step::Assign { roster, create, .. } => Call::Assign { roster, create },
+        Step::Assign { roster: peer_list, create, .. } => {
+            Call::Assign { roster: peer_list, create }
+        }
         Step::Change { change, .. } => Call::Change(change),
         Step::Transfer { to, .. } => Call::Transfer(to),
         Step::Confirm { .. } => Call::Confirm(no_op()),
-        Step::Fork { extent, cut, birth, .. } => {
+        Step::Fork { extent, cut, birth: initial_config, .. } => {
             let (source, epoch) = (source_of(&extent)?, extent.descriptor.epoch);
             let operation = if let Cut::After(after) = cut {
-                partition::Operation::Split { source, epoch, after, birth }
+                partition::Operation::Split { source, epoch, after, birth: initial_config }
             } else {
-                partition::Operation::Detach { source, birth }
+                partition::Operation::Detach { source, birth: initial_config }
             };
             Call::Write(partition_entry(operation, now_unix_ms).ok()?)
         }

@@ -36,7 +36,7 @@ pub(crate) fn apply<E: Engine>(
 mod tests {
     use super::*;
     use ringleader_core::group::Membership;
-    use ringleader_core::host::{Birth, GroupId, PeerList};
+    use ringleader_core::host::{GroupId, InitialConfig, PeerList};
     use ringleader_core::keyspace::range::KeyRange;
     use ringleader_core::keyspace::{Descriptor, Epoch};
     use ringleader_item::TableOptions;
@@ -50,15 +50,20 @@ mod tests {
     fn entries_keep_their_stored_form() {
         let (table, number) = (7_u128.to_le_bytes(), 9_u64.to_le_bytes());
         let name = TableName::new("old-songs").unwrap();
-        let birth = Birth::new(GroupId(9), PeerList::default(), Membership::default());
-        let stored_birth = codec::encode(&birth, COMMAND_LENGTH_MAX).unwrap();
-        let rescue = [&table[..], &[0], &[0; 16], &[0xff; 16], &stored_birth].concat();
+        let initial_config =
+            InitialConfig::new(GroupId(9), PeerList::default(), Membership::default());
+        let stored_initial_config = codec::encode(&initial_config, COMMAND_LENGTH_MAX).unwrap();
+        let rescue = [&table[..], &[0], &[0; 16], &[0xff; 16], &stored_initial_config].concat();
         for (change, variant, fields) in [
             (Restore::RaiseSchema(TableId(7), 9), 3, [&table[..], &number].concat()),
             (Restore::SkipSequences(9), 4, number.to_vec()),
             (Restore::Delete(TableId(7)), 5, table.to_vec()),
             (Restore::SetAside(TableId(7), name), 6, [&table[..], &number, b"old-songs"].concat()),
-            (Restore::Rescue(Source::table(TableId(7)), KeyRange::EVERYTHING, birth), 7, rescue),
+            (
+                Restore::Rescue(Source::table(TableId(7)), KeyRange::EVERYTHING, initial_config),
+                7,
+                rescue,
+            ),
             (Restore::RecordCreations, 8, Vec::new()),
         ] {
             let stored = [&[0x85, variant, 0, 0, 0][..], &fields, &1_u64.to_le_bytes()].concat();

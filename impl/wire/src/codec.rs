@@ -3,9 +3,9 @@
 //!
 //! The order of fields and variants is part of the format. A test pins it with golden vectors.
 
-mod wary;
+mod bounded;
 
-use self::wary::Wary;
+use self::bounded::Bounded;
 use crate::limits::FRAME_PAYLOAD_LENGTH_MAX;
 use bincode::config::{Config, Configuration, Fixint, Limit, LittleEndian};
 use serde::Serialize;
@@ -135,7 +135,7 @@ fn decode_with<T: DeserializeOwned>(
     if length > limit {
         return Err(DecodeError { kind: DecodeErrorKind::TooLong { length, limit } });
     }
-    let (Wary(value), taken) = bincode::serde::decode_from_slice(bytes, config)
+    let (Bounded(value), taken) = bincode::serde::decode_from_slice(bytes, config)
         .map_err(|source| DecodeError { kind: DecodeErrorKind::Malformed { length, source } })?;
     if taken < length {
         let rest = length - taken;

@@ -39,8 +39,8 @@ pub struct Envelope {
 impl Envelope {
     /// Creates an envelope.
     #[must_use]
-    pub const fn new(group: GroupId, from: PeerId, to: PeerId, roster: u64) -> Self {
-        Self { group, from, to, roster }
+    pub const fn new(group: GroupId, from: PeerId, to: PeerId, peer_list: u64) -> Self {
+        Self { group, from, to, roster: peer_list }
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! A *step* is a sudden change of the machines' clocks, which the cluster accepts only after it has
 //! lasted for a while. A *gap* is a large jump forward that the cluster has accepted. A gap is
-//! followed by a *hold-down period* (`doubt` in the code), in which new writes get the new time but
+//! followed by a *hold-down period* (`hold_down` in the code), in which new writes get the new time but
 //! data still expires by the old time.
 //!
 //! * `CLOCK-1` a step of the machines' clocks affects no timestamp until it has lasted for
@@ -43,9 +43,9 @@ pub const STEP_HOLD_MS: i64 = 120_000;
 
 /// The shortest hold-down period after a gap. A gap that is no larger than this has no hold-down
 /// period at all.
-pub const DOUBT_MIN_MS: i64 = 600_000;
+pub const HOLD_DOWN_MIN_MS: i64 = 600_000;
 
-const DOUBT_MAX_MS: i64 = 86_400_000;
+const HOLD_DOWN_MAX_MS: i64 = 86_400_000;
 
 /// The tolerance between the nodes' records of when a step began. Without it, slow answers would
 /// keep postponing the step.
@@ -69,7 +69,7 @@ struct Other {
 pub struct Clock {
     offset: i64,
     /// During a hold-down period: the offset from before the gap, and when the period ends.
-    doubt: Option<Other>,
+    hold_down: Option<Other>,
     /// While a step is pending: the offset that the machines show, and when they began to show it.
     step: Option<Other>,
     /// Whether the clock may lag because it resumed from a stored time after an outage of unknown
@@ -96,40 +96,45 @@ pub struct Reading {
 
 /// Returns the length of the hold-down period for a gap, or `None` if the gap is too small to have
 /// one.
-fn doubt_ms(gap: i64) -> Option<i64> {
-    (gap > DOUBT_MIN_MS).then_some((gap / 100).clamp(DOUBT_MIN_MS, DOUBT_MAX_MS))
+fn hold_down_ms(gap: i64) -> Option<i64> {
+    (gap > HOLD_DOWN_MIN_MS).then_some((gap / 100).clamp(HOLD_DOWN_MIN_MS, HOLD_DOWN_MAX_MS))
 }
 
 /// Returns how long a step of this size must last before timestamps follow it.
 #[must_use]
 pub fn hold_ms(step_ms: i64) -> i64 {
-    doubt_ms(step_ms.saturating_neg()).unwrap_or(STEP_HOLD_MS)
+    hold_down_ms(step_ms.saturating_neg()).unwrap_or(STEP_HOLD_MS)
 }
 
-fn doubt_of(trusted: i64, offset: i64, now: i64) -> Option<Other> {
-    doubt_ms(offset.saturating_sub(trusted)).map(|it| Other { offset: trusted, at: now + it })
+fn hold_down_of(trusted: i64, offset: i64, now: i64) -> Option<Other> {
+    hold_down_ms(offset.saturating_sub(trusted)).map(|it| Other { offset: trusted, at: now + it })
 }
 
 impl Clock {
     /// Creates the clock of a cluster that has no stored time.
     #[must_use]
     pub const fn new(offset: i64) -> Self {
-        Self { offset, doubt: None, step: None, may_lag: false }
+        Self { offset, hold_down: None, step: None, may_lag: false }
     }
 
     /// Resumes a clock from a reading that was taken when this process's monotonic clock showed
     /// `at`.
     #[must_use]
     pub fn resume(reading: Reading, at: i64) -> Self {
-        let doubt = reading.doubt.map(|(unix_ms, left)| Other {
+        let hold_down = reading.doubt.map(|(unix_ms, left)| Other {
             offset: unix_ms.saturating_sub(at),
-            at: at + left.clamp(0, DOUBT_MAX_MS),
+            at: at + left.clamp(0, HOLD_DOWN_MAX_MS),
         });
         let step = reading.step.map(|(unix_ms, lasted)| Other {
             offset: unix_ms.saturating_sub(at),
-            at: at - lasted.clamp(0, DOUBT_MAX_MS),
+            at: at - lasted.clamp(0, HOLD_DOWN_MAX_MS),
         });
-        Self { offset: reading.unix_ms.saturating_sub(at), doubt, step, may_lag: reading.may_lag }
+        Self {
+            offset: reading.unix_ms.saturating_sub(at),
+            hold_down,
+            step,
+            may_lag: reading.may_lag,
+        }
     }
 
     /// Resumes a clock from a reading of unknown age, after all machines were off. `shown` is the
@@ -146,9 +151,14 @@ impl Clock {
     /// Returns the clock's state when the monotonic clock shows `now`.
     #[must_use]
     pub fn read(&self, now: i64) -> Reading {
-        let doubt = self.doubt.map(|it| (it.offset.saturating_add(now), it.at - now));
+        let hold_down = self.hold_down.map(|it| (it.offset.saturating_add(now), it.at - now));
         let step = self.step.map(|it| (it.offset.saturating_add(now), now - it.at));
-        Reading { unix_ms: self.offset.saturating_add(now), doubt, step, may_lag: self.may_lag }
+        Reading {
+            unix_ms: self.offset.saturating_add(now),
+            doubt: hold_down,
+            step,
+            may_lag: self.may_lag,
+        }
     }
 
     /// Returns the offset that is used to timestamp writes.
@@ -161,7 +171,7 @@ impl Clock {
     /// time that may be the true one, given any hold-down period or pending step.
     #[must_use]
     pub fn expiry_ms(&self, unix_ms: u64) -> u64 {
-        let earliest = [self.doubt, self.step].into_iter().flatten().map(|it| it.offset).min();
+        let earliest = [self.hold_down, self.step].into_iter().flatten().map(|it| it.offset).min();
         let gap = earliest.map_or(0, |it| self.offset.saturating_sub(it));
         unix_ms.saturating_sub(gap.try_into().unwrap_or(0))
     }
@@ -175,14 +185,14 @@ impl Clock {
     /// During a hold-down period, returns the size of the gap and the monotonic time at which the
     /// period ends.
     #[must_use]
-    pub fn doubted_gap(&self) -> Option<(i64, i64)> {
-        self.doubt.map(|it| (self.offset.saturating_sub(it.offset), it.at))
+    pub fn held_gap(&self) -> Option<(i64, i64)> {
+        self.hold_down.map(|it| (self.offset.saturating_sub(it.offset), it.at))
     }
 
     /// Updates the clock with the offset that most machines show now.
     pub fn observe(&mut self, shown: i64, now: i64) {
-        let takes_gap_back = self.doubt.is_some_and(|it| {
-            let overshoots = it.offset.saturating_sub(shown) > DOUBT_MIN_MS;
+        let takes_gap_back = self.hold_down.is_some_and(|it| {
+            let overshoots = it.offset.saturating_sub(shown) > HOLD_DOWN_MIN_MS;
             !overshoots && shown.abs_diff(it.offset) < self.offset.abs_diff(it.offset) / 2
         });
         let ends_outage = self.may_lag && shown > self.offset;
@@ -197,7 +207,7 @@ impl Clock {
         } else {
             self.step = Some(Other { offset: shown, at: since });
         }
-        self.doubt.take_if(|it| now >= it.at && self.step.is_none());
+        self.hold_down.take_if(|it| now >= it.at && self.step.is_none());
     }
 
     /// Aligns this clock with the clocks of its peers. Call this before [`Self::observe`].
@@ -218,20 +228,21 @@ impl Clock {
         // just ended here would be restarted.
         let lasts = |it: &Other| it.at - now > 2 * SKEW_MAX_MS.cast_signed();
         let agreeing = peers.iter().filter(|it| agree(it.offset, self.offset));
-        self.doubt = self.doubt.or(agreeing.clone().filter_map(|it| it.doubt).find(lasts));
+        self.hold_down =
+            self.hold_down.or(agreeing.clone().filter_map(|it| it.hold_down).find(lasts));
         // A hold-down period may end only if a majority agrees on the time, because the peers may
         // have reverted the gap while this node was away.
         let has_majority = 2 * (agreeing.count() + 1) > peers.len() + 1;
         if !has_majority {
-            self.prolong_doubt(now);
+            self.prolong_hold_down(now);
         }
         self.share_step(peers, shown, now);
     }
 
     /// Extends the hold-down period, if necessary, so that it does not end at `now`.
-    fn prolong_doubt(&mut self, now: i64) {
-        if let Some(doubt) = &mut self.doubt {
-            doubt.at = doubt.at.max(now + 1);
+    fn prolong_hold_down(&mut self, now: i64) {
+        if let Some(hold_down) = &mut self.hold_down {
+            hold_down.at = hold_down.at.max(now + 1);
         }
     }
 
@@ -253,16 +264,16 @@ impl Clock {
     /// clock that already uses that offset counts as having seen it for the longest possible wait.
     fn shown_since(&self, shown: i64, now: i64) -> i64 {
         if agree(self.offset, shown) {
-            return now - DOUBT_MAX_MS;
+            return now - HOLD_DOWN_MAX_MS;
         }
         self.step.filter(|it| agree(it.offset, shown)).map_or(now, |it| it.at)
     }
 
     fn jump(&mut self, shown: i64, now: i64) {
-        let trusted = self.doubt.map_or(self.offset, |it| it.offset);
-        *self = Self { doubt: doubt_of(trusted, shown, now), ..Self::new(shown) };
+        let trusted = self.hold_down.map_or(self.offset, |it| it.offset);
+        *self = Self { hold_down: hold_down_of(trusted, shown, now), ..Self::new(shown) };
         debug_assert!(
-            self.doubt.is_none_or(|it| it.offset < self.offset && now < it.at),
+            self.hold_down.is_none_or(|it| it.offset < self.offset && now < it.at),
             "CLOCK-2: a hold-down period does not hold back expiry"
         );
     }

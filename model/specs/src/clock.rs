@@ -8,7 +8,7 @@ mod peers;
 mod votes;
 
 use crate::{Spec, Tier};
-use ringleader_core::clock::{Clock, DOUBT_MIN_MS, STEP_HOLD_MS};
+use ringleader_core::clock::{Clock, HOLD_DOWN_MIN_MS, STEP_HOLD_MS};
 use ringleader_core::history::{Ground, may_discard};
 use stateright::{Model, Property};
 
@@ -145,19 +145,20 @@ impl Model for Clocks {
                     || state.has_started_wrong
             }),
             Property::always("CLOCK-2", |_, state: &State| {
-                !state.expires_early() || state.wrong_ms >= (state.error / 100).max(DOUBT_MIN_MS)
+                !state.expires_early()
+                    || state.wrong_ms >= (state.error / 100).max(HOLD_DOWN_MIN_MS)
             }),
             Property::always("CLOCK-3", |_, state: &State| {
                 state.calm_days < 2 || state.clock == Clock::new(state.shown)
             }),
             Property::always("CLOCK-4", |_, state: &State| {
-                let may_date_early = state.wrong_ms >= DOUBT_MIN_MS || state.has_started_wrong;
+                let may_date_early = state.wrong_ms >= HOLD_DOWN_MIN_MS || state.has_started_wrong;
                 (state.clock.offset() >= 0 || may_date_early)
                     && (state.shown > 0 || !state.expires_early())
             }),
             // A wrong time may outlast its correction only if the cluster had accepted it.
             Property::always("CLOCK-6", |_, state: &State| {
-                state.shown != 0 || !(-DOUBT_MIN_MS..0).contains(&state.clock.offset())
+                state.shown != 0 || !(-HOLD_DOWN_MIN_MS..0).contains(&state.clock.offset())
             }),
             Property::sometimes("a wrong time is believed in the end", |_, state: &State| {
                 state.expires_early()

@@ -4,7 +4,7 @@
 
 use crate::Spec;
 use ringleader_core::host::NodeId;
-use ringleader_core::host::witness::{Runs, Witness};
+use ringleader_core::host::data_loss::{DataLossDetector, Runs};
 use stateright::{Model, Property};
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         Spec::new("forgetting", question, Forgetting)
             .subject("partitions")
             .trigger("WITNESS-1", |_, state| state.peers.iter().any(|it| state.has_misled(it)))
-            .trigger("WITNESS-2", |_, state| state.witness.contradicted_by().is_some())
+            .trigger("WITNESS-2", |_, state| state.data_loss.contradicted_by().is_some())
             .trigger("WITNESS-3", |_, state| state.restarts > 0 && !state.was_restored)
             .bounds("1 node and 2 peers, 2 records, 2 restarts, 1 copy of the disk")
             .build(),
@@ -37,7 +37,7 @@ struct Disk {
 
 #[derive(Clone, Debug, Hash)]
 struct Peer {
-    witness: Witness,
+    data_loss: DataLossDetector,
     /// The records that the node has reported to this peer as durable.
     relies_on: Vec<u8>,
     /// Whether the peer accepts messages from the node's current run. `None` until that run has
@@ -51,7 +51,7 @@ struct Peer {
 struct State {
     disk: Disk,
     copy: Option<Disk>,
-    witness: Witness,
+    data_loss: DataLossDetector,
     peers: [Peer; 2],
     writes: u8,
     /// The number of restarts so far, which is also the id of the current run.
@@ -83,9 +83,9 @@ impl Disk {
         self.log.len() as u64
     }
 
-    fn start(&mut self, run: u64) -> Witness {
+    fn start(&mut self, run: u64) -> DataLossDetector {
         self.runs.begin(run, self.end());
-        Witness::new(self.runs.clone(), self.end(), BTreeMap::new(), &PEERS)
+        DataLossDetector::new(self.runs.clone(), self.end(), BTreeMap::new(), &PEERS)
     }
 }
 
@@ -107,12 +107,13 @@ impl State {
                 // Make the clock run backward, so that the order of two repairs cannot come from
                 // their timestamps.
                 let unix_ms = RESTARTS_MAX + 1 - self.restarts;
-                let epoch = self.peers.iter().map(|it| it.witness.next_epoch(NODE, unix_ms)).max();
+                let epoch =
+                    self.peers.iter().map(|it| it.data_loss.next_epoch(NODE, unix_ms)).max();
                 self.disk = Disk { runs: Runs::default().renewed(epoch?), log: Vec::new() };
                 self.peers.iter_mut().for_each(|it| it.relies_on.clear());
             }
         }
-        self.witness = self.disk.start(self.restarts);
+        self.data_loss = self.disk.start(self.restarts);
         for peer in &mut self.peers {
             (peer.listens, peer.is_unreachable) = (None, false);
         }
@@ -128,16 +129,16 @@ impl Model for Forgetting {
     fn init_states(&self) -> Vec<State> {
         let mut disk = Disk::default();
         let peers = PEERS.map(|_| Peer {
-            witness: Witness::new(Runs::default(), 0, BTreeMap::new(), &[]),
+            data_loss: DataLossDetector::new(Runs::default(), 0, BTreeMap::new(), &[]),
             relies_on: Vec::new(),
             listens: None,
             is_unreachable: false,
         });
-        let witness = disk.start(0);
+        let data_loss = disk.start(0);
         vec![State {
             disk,
             copy: None,
-            witness,
+            data_loss,
             peers,
             writes: 0,
             restarts: 0,
@@ -146,7 +147,7 @@ impl Model for Forgetting {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let takes_part = state.witness.may_take_part();
+        let takes_part = state.data_loss.may_take_part();
         actions.extend((takes_part && state.writes < WRITES_MAX).then_some(Action::Write));
         if state.restarts < RESTARTS_MAX {
             actions.extend(state.copy.is_none().then_some(Action::CopyDisk));
@@ -167,24 +168,24 @@ impl Model for Forgetting {
             Action::Write => {
                 state.writes += 1;
                 state.disk.log.push(state.writes);
-                state.witness.on_durable(state.disk.end());
+                state.data_loss.on_durable(state.disk.end());
             }
             Action::CopyDisk => state.copy = Some(state.disk.clone()),
             Action::Restart(source) => state.restart(source)?,
             Action::GreetPeer(at) => {
-                let (peer, greeting) = (&mut state.peers[at], state.witness.greeting(PEERS[at]));
-                peer.listens = Some(peer.witness.on_greeting(NODE, &greeting));
+                let (peer, greeting) = (&mut state.peers[at], state.data_loss.greeting(PEERS[at]));
+                peer.listens = Some(peer.data_loss.on_greeting(NODE, &greeting));
             }
             Action::HearPeer(at) => {
-                state.witness.on_greeting(PEERS[at], &state.peers[at].witness.greeting(NODE));
+                state.data_loss.on_greeting(PEERS[at], &state.peers[at].data_loss.greeting(NODE));
                 state.peers[at].is_unreachable = false;
             }
             Action::GiveUpOn(at) => {
-                state.witness.give_up_on(PEERS[at]);
+                state.data_loss.give_up_on(PEERS[at]);
                 state.peers[at].is_unreachable = true;
             }
             Action::Acknowledge(at) => {
-                state.peers[at].witness.on_position(NODE, state.restarts, state.disk.end());
+                state.peers[at].data_loss.on_position(NODE, state.restarts, state.disk.end());
                 state.peers[at].relies_on.clone_from(&state.disk.log);
             }
         }
@@ -197,18 +198,18 @@ impl Model for Forgetting {
                 state.peers.iter().all(|it| it.listens != Some(true) || !state.has_misled(it))
             }),
             Property::always("WITNESS-2", |_, state: &State| {
-                !state.witness.may_take_part()
+                !state.data_loss.may_take_part()
                     || state.peers.iter().all(|it| it.is_unreachable || !state.has_misled(it))
             }),
             Property::always("WITNESS-3", |_, state: &State| {
                 state.was_restored
-                    || state.witness.contradicted_by().is_none()
+                    || state.data_loss.contradicted_by().is_none()
                         && state.peers.iter().all(|it| it.listens != Some(false))
             }),
             Property::sometimes(
                 "a loss is missed while its witness is away",
                 |_, state: &State| {
-                    state.witness.may_take_part()
+                    state.data_loss.may_take_part()
                         && state.peers.iter().any(|it| state.has_misled(it))
                 },
             ),

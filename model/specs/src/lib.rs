@@ -19,13 +19,13 @@ mod control;
 // interface.
 #[doc(hidden)]
 pub mod dynamo;
-mod fitness;
 mod forgetting;
 mod founding;
 mod global;
 mod history;
 mod member_changes;
 mod member_table;
+mod replica_health;
 // Public only for the check that splits refine their proved protocol. Not part of the stable
 // interface.
 #[doc(hidden)]
@@ -76,7 +76,7 @@ pub fn all() -> Vec<Spec> {
         forgetting::specs,
         history::specs,
         clock::specs,
-        fitness::specs,
+        replica_health::specs,
         backup::specs,
         global::specs,
         partition::specs,

@@ -283,7 +283,7 @@ fn send(state: &mut State<Managing>, from: u8, to: ReplicaId, message: Message<C
         state.network.send(
             from,
             number_of(holder.node),
-            Packet::Raft(record.seat, holder.seat(), message),
+            Packet::Raft(record.seat, holder.peer_id(), message),
         );
     }
 }

@@ -15,12 +15,12 @@ mod history;
 use crate::Spec;
 use groups::{Group, HOME, Items, Part, TOKENS};
 use history::Event;
-use ringleader_core::control::child_roster;
+use ringleader_core::control::child_peer_list;
 use ringleader_core::group::Membership;
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Registered, Registry};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, Registered, Registry};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_core::recovery::{self, Holdings, PartId, Step};
+use ringleader_core::recovery::{self, PartId, RangeReports, Step};
 use stateright::{Model, Property};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -154,7 +154,7 @@ impl State {
         children.flat_map(|child| [child].into_iter().chain(self.partitions(child.1))).collect()
     }
 
-    fn survey(&self) -> Holdings<'static> {
+    fn survey(&self) -> RangeReports<'static> {
         self.groups.iter().map(|(&id, it)| (id, it.surveyed(id))).collect()
     }
 
@@ -357,12 +357,13 @@ fn starts_over_a_tombstone(child: GroupId, losses: u8) -> bool {
     let (node, store) = (NodeId(0), 1);
     let peers_after = |number| {
         let peers =
-            child_roster(&[Member::new(ReplicaId(0), node, store, 0)], ReplicaSet::default());
+            child_peer_list(&[Member::new(ReplicaId(0), node, store, 0)], ReplicaSet::default());
         recovery::Recovery { number, ..recovery::Recovery::default() }.renumber(peers)
     };
     let held = Registered::Tombstone(peers_after(u64::from(losses) - 1).members[0].serial);
-    let birth = Birth::new(child, peers_after(losses.into()), Membership::default());
-    Registry::recover(node, store, 0, [(child, held)]).fork(&birth)
+    let initial_config =
+        InitialConfig::new(child, peers_after(losses.into()), Membership::default());
+    Registry::recover(node, store, 0, [(child, held)]).fork(&initial_config)
 }
 
 impl Model for Bounds {

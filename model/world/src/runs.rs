@@ -11,7 +11,7 @@
 //! those messages. On a reliable network, such an [`Interruption`] is a separate step.
 
 use crate::report::counterexample::{SENDS, name, tell};
-use crate::world::node::Stimulus;
+use crate::world::node::NodeEvent;
 use crate::world::protocol::{Protocol, Snapshot};
 use crate::world::{Action, State, World};
 use ringleader_core::machine::Machine;
@@ -117,7 +117,7 @@ impl<P: Protocol> Runs<P> {
 
     fn fairness(&self, state: &State, action: &Action) -> Fairness {
         let weak_if = |is_fair: bool, class| if is_fair { class } else { Fairness::NONE };
-        match (action, self.world.stimulus(state, action)) {
+        match (action, self.world.node_event(state, action)) {
             (Action::Pass(_), _) => Fairness::weak("time"),
             (&Action::Hear { from, to }, _) => {
                 let (nodes, is_running) =
@@ -130,13 +130,13 @@ impl<P: Protocol> Runs<P> {
             }
             // A message that is sent infinitely often eventually arrives.
             (Action::Deliver { .. }, _) => Fairness::strong(action),
-            (_, Some((id, Stimulus::Request { request, .. }))) => weak_if(
+            (_, Some((id, NodeEvent::Request { request, .. }))) => weak_if(
                 (self.assumptions.is_fair)(id.0, &request),
                 Fairness::weak(("request", id, request)),
             ),
             (
                 _,
-                Some((id, what @ (Stimulus::Persist | Stimulus::Fire(_) | Stimulus::Chore(_)))),
+                Some((id, what @ (NodeEvent::Persist | NodeEvent::Fire(_) | NodeEvent::Chore(_)))),
             ) => Fairness::weak((id, what)),
             _ => Fairness::NONE,
         }

@@ -17,7 +17,7 @@ use crate::outcome::{Outcome, RefusedBecause};
 use crate::space::Notice;
 use crate::system;
 use crate::waits::Wait;
-use ringleader_core::host::fitness::Grade;
+use ringleader_core::host::replica_health::HealthLevel;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::host::Host;
@@ -97,7 +97,9 @@ impl<S: ReplicatedState> Driver<S> {
                 Way::Wait(Obstacle::NoLeader)
             }
             // The leader may be behind a broken link, and another member may know it.
-            Way::Wait(Obstacle::NoLeader) if self.network.paths.has_any_detour() => Way::Search,
+            Way::Wait(Obstacle::NoLeader) if self.network.paths.has_any_relay_route() => {
+                Way::Search
+            }
             way @ (Way::Here | Way::To(_) | Way::Wait(_) | Way::Search) => way,
         };
         match (way, client.request.asked) {
@@ -352,9 +354,14 @@ impl<S: ReplicatedState> Driver<S> {
     pub(super) fn recall_reads(&mut self, before: Instant) {
         for (number, group, stage) in self.requests.old_reads(before) {
             let holder = match stage {
-                Stage::Here if self.watch.fitness().disk == Grade::Failed => self.network.id(),
+                Stage::Here if self.watch.replica_health().disk == HealthLevel::Failed => {
+                    self.network.id()
+                }
                 Stage::Sent(peer)
-                    if self.network.fitness(peer).is_some_and(|it| it.disk == Grade::Failed) =>
+                    if self
+                        .network
+                        .replica_health(peer)
+                        .is_some_and(|it| it.disk == HealthLevel::Failed) =>
                 {
                     peer
                 }

@@ -12,7 +12,7 @@
 use super::Driver;
 use crate::limits::{DISK_SUSPECT, OVERTAKEN_MAX};
 use ringleader_core::host::GroupId;
-use ringleader_core::host::fitness::Grade;
+use ringleader_core::host::replica_health::HealthLevel;
 use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState};
@@ -86,7 +86,11 @@ impl<S: ReplicatedState> Driver<S> {
             let is_ahead = raft.progress(slot).is_some_and(|it| it.matched > raft.durable_end());
             if is_ahead && self.network.is_up(node) {
                 (ahead, voting) = (ahead.with(slot), voting.with(slot));
-            } else if self.network.fitness(node).is_some_and(|it| it.disk == Grade::Sound) {
+            } else if self
+                .network
+                .replica_health(node)
+                .is_some_and(|it| it.disk == HealthLevel::Sound)
+            {
                 // A member with a healthy disk can vote even if it is behind, for example because
                 // it needs a snapshot from this node's hung disk.
                 voting = voting.with(slot);

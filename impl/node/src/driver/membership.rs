@@ -7,7 +7,7 @@ use super::requests::Number;
 use crate::error::NodeError;
 use crate::outcome::ChangeOutcome;
 use ringleader_core::group::Change;
-use ringleader_core::host::fitness::Fitness;
+use ringleader_core::host::replica_health::ReplicaHealth;
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_replica::host::{AssignRefusal, Host};
@@ -50,14 +50,14 @@ impl<S: ReplicatedState> Driver<S> {
     pub(super) fn begin_assign(
         &mut self,
         group: GroupId,
-        roster: PeerList,
+        peer_list: PeerList,
         create: bool,
         reply: oneshot::Sender<Result<(), AssignRefusal>>,
     ) -> Result<(), NodeError> {
         assert!(self.disk.is_some(), "a client holds no replicas");
         let number = self.requests.next();
         self.changes.assignments.insert(number, reply);
-        self.step(|host, now| host.assign(now, RequestId(number), group, roster, create))
+        self.step(|host, now| host.assign(now, RequestId(number), group, peer_list, create))
     }
 
     pub(super) fn begin_change(
@@ -106,7 +106,8 @@ impl<S: ReplicatedState> Driver<S> {
             let raft = host.replica(group)?.group();
             let peers = raft.members().storage_voters().iter().filter_map(|slot| {
                 let node = host.node_of(group, slot).filter(|&node| self.network.is_up(node))?;
-                let is_fit = self.network.fitness(node).is_some_and(Fitness::may_take_over);
+                let is_fit =
+                    self.network.replica_health(node).is_some_and(ReplicaHealth::may_take_over);
                 Some(((is_fit, raft.progress(slot)?.matched), slot, node))
             });
             peers.max()

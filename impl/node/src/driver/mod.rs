@@ -13,23 +13,23 @@
 //! because its replica refuses requests for which it has no room.
 
 mod crash_dump;
-mod fitness;
+mod failpoints;
 mod fitting;
 mod flight_file;
 mod forwarding;
 mod hung_disk;
 mod membership;
-mod mishaps;
 mod notes;
+mod replica_health;
 mod requests;
 mod serving;
 mod timing;
 mod workers;
 
 pub use crash_dump::CRASH_DUMP_LABEL;
-pub use fitness::Impairments;
 pub(crate) use flight_file::FlightFile;
 pub(crate) use hung_disk::OpenCommit;
+pub use replica_health::Impairments;
 
 use crate::clock::Clock;
 use crate::error::NodeError;
@@ -80,7 +80,7 @@ pub(crate) struct Driver<S: ReplicatedState> {
     requests: Requests,
     routing: Routing,
     changes: Changes,
-    watch: fitness::Watch,
+    watch: replica_health::Watch,
     round_trips: RoundTrips,
     /// The groups that have answered a peer's request in this turn.
     answered: Vec<GroupId>,
@@ -186,7 +186,7 @@ impl<S: ReplicatedState> Driver<S> {
             requests,
             routing,
             changes,
-            watch: fitness::Watch::default(),
+            watch: replica_health::Watch::default(),
             round_trips: RoundTrips::default(),
             answered,
             reported,
@@ -212,9 +212,9 @@ impl<S: ReplicatedState> Driver<S> {
         {
             self.step(|host, now| host.complete(now, done))?;
         }
-        self.network.witness.save();
+        self.network.data_loss.save();
         self.step(|host, _| host.checkpoint())?;
-        self.network.witness.flush();
+        self.network.data_loss.flush();
         Ok(())
     }
 
@@ -310,7 +310,7 @@ impl<S: ReplicatedState> Driver<S> {
         if let Some(peers) = self.network.take_changed_peers() {
             self.local.change_host(|host| host.set_peers(peers));
         }
-        self.network.witness.save_risen();
+        self.network.data_loss.save_risen();
         let start = Instant::now();
         self.instant = start;
         let has_work = self.step(|host, now| host.work(now, || start.elapsed() < APPLY_SLICE))?;
@@ -336,7 +336,7 @@ impl<S: ReplicatedState> Driver<S> {
             |stream| JOURNAL_STREAMS.contains(&stream) && !local.is_home(GroupId(stream));
         for (stream, written) in &durable {
             if let Some(last) = written.positions.last() {
-                self.network.witness.on_durable(last.0);
+                self.network.data_loss.on_durable(last.0);
             }
             disk.journals.durable(is_journal(*stream).then_some(*stream), &written.positions);
         }
@@ -370,9 +370,9 @@ impl<S: ReplicatedState> Driver<S> {
             Input::Request { request, reply } if self.local.is_stopped(request.group) => {
                 reply.send(Outcome::Refused(RefusedBecause::Stopping));
             }
-            Input::Request { request, reply } => match mishaps::choose(&request) {
+            Input::Request { request, reply } => match failpoints::choose(&request) {
                 None => self.open(request, reply)?,
-                Some(mishap) => self.open_with(mishap, request, reply)?,
+                Some(failpoint) => self.open_with(failpoint, request, reply)?,
             },
             Input::Frames { from, frames, .. } if self.network.is_fenced(from) => {
                 self.network.answer_fenced(from, frames);
@@ -383,18 +383,18 @@ impl<S: ReplicatedState> Driver<S> {
                 }
             }
             Input::LinkDown(peer) => {
-                self.network.paths.set_fitness(peer, None);
+                self.network.paths.set_replica_health(peer, None);
                 // Requests that were sent through a relay are not affected by the loss of the
                 // direct link.
-                if !self.network.paths.has_detour(peer) {
+                if !self.network.paths.has_relay_route(peer) {
                     self.lose_way(peer);
                 }
             }
             Input::PeerRedialed(peer) => self.lose_answers(peer),
             Input::Level(level) => drop(self.local.change_host(|host| host.set_level(level))),
             Input::Untrimmed(error) => return Err(error.into()),
-            Input::Assign { group, roster, create, reply } => {
-                self.begin_assign(group, roster, create, reply)?;
+            Input::Assign { group, peer_list, create, reply } => {
+                self.begin_assign(group, peer_list, create, reply)?;
             }
             Input::Change { group, change, reply } => self.begin_change(group, change, reply)?,
             Input::Transfer { group, to, reply } => self.begin_transfer(group, to, reply)?,

@@ -24,7 +24,9 @@ impl<S: ReplicatedState> Driver<S> {
         bytes: &Bytes,
     ) -> Result<(), NodeError> {
         match Note::decode(bytes) {
-            Some(Note::Fitness(fitness)) => self.network.paths.set_fitness(from, Some(fitness)),
+            Some(Note::ReplicaHealth(replica_health)) => {
+                self.network.paths.set_replica_health(from, Some(replica_health))
+            }
             // The relay fills in the sender's id itself, so that a client cannot impersonate a
             // node.
             Some(Note::Relay(to, frame)) => {
@@ -57,11 +59,13 @@ impl<S: ReplicatedState> Driver<S> {
         };
         match Note::decode(&payload.0) {
             Some(Note::Ping) => {
-                self.network.paths.open_detour(from, through);
+                self.network.paths.open_relay_route(from, through);
                 self.network.push(from, &Note::Pong.frame());
             }
-            Some(Note::Pong) => self.network.paths.open_detour(from, through),
-            Some(Note::Fitness(fitness)) => self.network.paths.set_fitness(from, Some(fitness)),
+            Some(Note::Pong) => self.network.paths.open_relay_route(from, through),
+            Some(Note::ReplicaHealth(replica_health)) => {
+                self.network.paths.set_replica_health(from, Some(replica_health))
+            }
             // A frame is relayed at most once, which rules out loops. Echoes are never relayed,
             // because they measure the direct link.
             Some(Note::Relay(..) | Note::Relayed(..) | Note::Echo(_) | Note::Echoed(_)) => {}
@@ -89,7 +93,7 @@ impl<S: ReplicatedState> Driver<S> {
     /// reached through a relay, because any peer may have been relaying its answers.
     pub(super) fn lose_answers(&mut self, peer: NodeId) {
         for node in self.network.peers() {
-            if node == peer || self.network.paths.has_detour(node) {
+            if node == peer || self.network.paths.has_relay_route(node) {
                 self.requests.link_broke(node);
             }
         }

@@ -200,7 +200,7 @@ impl<S: State> Service<S> {
                 self.stirred.notify_one();
             }
         };
-        if let Some(Some(id)) = self.with_replica(|it| it.state().ledger().cluster())
+        if let Some(Some(id)) = self.with_replica(|it| it.state().bookkeeping().cluster())
             && id != self.cluster_id()
             && !self.node.cluster().learn(identity(id))
         {
@@ -225,7 +225,7 @@ impl<S: State> Service<S> {
     }
 
     fn has_met_earlier_release(&self) -> bool {
-        !self.node.0.network.witness.ungreeted.borrow().is_empty()
+        !self.node.0.network.data_loss.ungreeted.borrow().is_empty()
             || self.agreement.notes.borrow().values().any(|it| it.0.is_from_earlier_release)
     }
 
@@ -297,11 +297,11 @@ impl<S: State> Service<S> {
     /// Returns whether this member, which has been the leader since `leads_since`, may give the
     /// cluster its final id.
     fn may_found(&self, leads_since: Instant) -> bool {
-        let (notes, witness) = (self.agreement.notes.borrow(), &self.node.0.network.witness);
+        let (notes, data_loss) = (self.agreement.notes.borrow(), &self.node.0.network.data_loss);
         let is_current = |node: NodeId| {
             node == self.node.id()
                 || (notes.get(&node).is_some_and(|it| it.1.elapsed() < NOTE_LIFE)
-                    && !witness.ungreeted.borrow().contains(&node))
+                    && !data_loss.ungreeted.borrow().contains(&node))
         };
         if !self.agreement.lineage.get().origin.founds_at_once() {
             return self.applied_members().listed().iter().all(|it| is_current(it.0.node));
@@ -314,7 +314,7 @@ impl<S: State> Service<S> {
 
     async fn announce_version(&self) {
         let (own, version) = (self.node.id(), self.agreement.version);
-        let known = self.with_replica(|it| it.state().ledger().version_of(own));
+        let known = self.with_replica(|it| it.state().bookkeeping().version_of(own));
         if known != Some(version)
             && self.has_own_copy()
             && self.node.leader(GROUP).is_some()
@@ -323,7 +323,7 @@ impl<S: State> Service<S> {
         {
             // Wait until the local replica has applied the announcement. A lagging replica would
             // otherwise repeat it needlessly.
-            let is_shown = |it: &Replica<S>| it.state().ledger().version_of(own) == version;
+            let is_shown = |it: &Replica<S>| it.state().bookkeeping().version_of(own) == version;
             drop(self.until("this member lags", |it| is_shown(it).then_some(())).await);
         }
     }

@@ -26,7 +26,7 @@ impl<S: State> Service<S> {
         // Nothing is applied while the state machine is on loan, so these values are consistent
         // with its records.
         let facts = self.with_replica(|it| {
-            (it.state().ledger().held(), it.state().ledger().required_version())
+            (it.state().bookkeeping().held(), it.state().bookkeeping().required_version())
         });
         let records = loan.run(Application::records).await;
         let (applied, records) = records.map_err(|error| Error::Unavailable(error.to_string()))?;

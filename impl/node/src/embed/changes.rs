@@ -476,16 +476,17 @@ impl<S: State> Service<S> {
                 return refuse("this member has no state");
             };
             let is_ahead = |it: &ringleader_replica::Replica<S>| {
-                let (ledger, raft) = (it.state().ledger(), it.group());
-                ledger.held() > ledger.index_of(raft, raft.log().last())
+                let (bookkeeping, raft) = (it.state().bookkeeping(), it.group());
+                bookkeeping.held() > bookkeeping.index_of(raft, raft.log().last())
             };
             if self.with_replica(is_ahead) != Some(false) {
                 return refuse(
                     "this member has not caught up with its last snapshot, so choose another one",
                 );
             }
-            let roster = survivor.into_iter().flat_map(|it| it.peers.members);
-            let others = roster.chain(self.applied_members().listed().into_iter().map(|it| it.0));
+            let peer_list = survivor.into_iter().flat_map(|it| it.peers.members);
+            let others =
+                peer_list.chain(self.applied_members().listed().into_iter().map(|it| it.0));
             self.node.fence_nodes(
                 &others.map(|it| it.node).filter(|&it| it != own).collect(),
                 FENCE_SERVICE,

@@ -5,7 +5,7 @@
 
 use super::error::Error;
 use ring::digest::{SHA256, digest};
-use ringleader_core::host::witness::Runs;
+use ringleader_core::host::data_loss::Runs;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::embed::backup::Backup;
 use ringleader_replica::embed::{DiskStateMachine, GROUP, Origin};

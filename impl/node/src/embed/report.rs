@@ -154,7 +154,7 @@ impl<S: State> Service<S> {
     }
 
     fn report_of(&self, replica: &Replica<S>, empty: &Report) -> Report {
-        let (node, ledger) = (&self.node, replica.state().ledger());
+        let (node, bookkeeping) = (&self.node, replica.state().bookkeeping());
         let (raft, members, status) =
             (replica.group(), replica.state().members(), replica.status());
         let role = match members.member(node.id()) {
@@ -171,7 +171,7 @@ impl<S: State> Service<S> {
         // campaigns would otherwise name a dead leader forever.
         let leader =
             node.leader(GROUP).filter(|&it| role == Role::Follower || node.is_reachable(it));
-        let (index_of, peers) = (|entry| ledger.index_of(raft, entry), self.peers(members));
+        let (index_of, peers) = (|entry| bookkeeping.index_of(raft, entry), self.peers(members));
         let lowest_version = peers.values().map(|it| it.version).min().unwrap_or_default();
         Report {
             role,
@@ -183,7 +183,7 @@ impl<S: State> Service<S> {
             snapshot: index_of(replica.checkpointed()),
             trimmed: index_of(status.start),
             members: peers,
-            cluster_version: lowest_version.max(ledger.required_version()),
+            cluster_version: lowest_version.max(bookkeeping.required_version()),
             ..empty.clone()
         }
     }
@@ -211,7 +211,7 @@ impl<S: State> Service<S> {
                     raft.commit().0.saturating_sub(held)
                 })
             };
-            let version = self.with_replica(|it| it.state().ledger().version_of(member.node));
+            let version = self.with_replica(|it| it.state().bookkeeping().version_of(member.node));
             let peer = Peer {
                 address: node.address(member.node).unwrap_or_default(),
                 votes,

@@ -102,7 +102,7 @@ impl<S: State> Service<S> {
     pub(super) fn position(&self) -> Option<Position> {
         self.with_replica(|replica| {
             let status = replica.status();
-            let command = replica.state().ledger().held();
+            let command = replica.state().bookkeeping().held();
             Position { committed: status.commit, applied: status.applied, command }
         })
     }
@@ -130,7 +130,7 @@ impl<S: State> Service<S> {
         self.tell(Input::Checkpoint(GROUP)).await;
         let taken = |it: &Replica<S>| match self.bridge.snapshot_failures() {
             _ if it.checkpointed() >= applied => {
-                Some(Ok(it.state().ledger().index_of(it.group(), it.checkpointed())))
+                Some(Ok(it.state().bookkeeping().index_of(it.group(), it.checkpointed())))
             }
             // Ignore failures for an on-disk state. Its snapshot is only a sync, so the failure
             // must have come from a snapshot transfer.

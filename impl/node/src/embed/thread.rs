@@ -206,7 +206,7 @@ async fn serve<S: State>(
         Rc::new(Service::new(node.clone(), config, (bridge, stirred), agreement, reports));
     service.follow_identity()?;
     service.listen();
-    spawn_local(node.start_witness(runs, log_end));
+    spawn_local(node.start_data_loss_detection(runs, log_end));
     spawn_local(resume_after_jobs(node.clone(), progress));
     spawn_local(serve_lanes(Rc::clone(&service), Arc::clone(&lanes), random));
     // Unblock `Member::start`, which waits for this signal.

@@ -243,7 +243,7 @@ impl<S: State> Service<S> {
         let members = self.applied_members();
         self.learn(&members);
         let Some(peers) = self.offered.borrow().table().map(MemberTable::peer_list) else { return };
-        let held = self.node.with_host(|host| host.roster(GROUP).map(|it| it.version)).flatten();
+        let held = self.node.with_host(|host| host.peer_list(GROUP).map(|it| it.version)).flatten();
         if held < Some(peers.version) {
             let is_listed = peers.on_node(self.node.id()).is_some();
             if let Err(refusal) = self.node.assign(GROUP, peers, is_listed).await {
@@ -373,7 +373,7 @@ impl<S: State> Service<S> {
         {
             self.tell(Input::Checkpoint(GROUP)).await;
         }
-        let held = self.node.with_host(|host| host.roster(GROUP).map(|it| it.version)).flatten();
+        let held = self.node.with_host(|host| host.peer_list(GROUP).map(|it| it.version)).flatten();
         self.with_replica(Replica::durable_start)
             .filter(|_| held >= Some(version))
             .unwrap_or_default()

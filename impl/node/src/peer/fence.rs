@@ -23,7 +23,7 @@ impl Network {
         let mut fence = self.fence.borrow_mut();
         fence.nodes.extend(nodes);
         fence.service = service;
-        self.witness.fenced.borrow_mut().extend(nodes);
+        self.data_loss.fenced.borrow_mut().extend(nodes);
     }
 
     pub(crate) fn is_fenced(&self, node: NodeId) -> bool {

@@ -169,8 +169,8 @@ impl Inbound {
     async fn receive(&self, connection: Established, hello: Dialer, sender: Sender) -> Closed {
         let Established { mut stream, bytes, old, .. } = connection;
         let Dialer { from, incarnation, .. } = hello;
-        let Network { inputs, witness, paths, .. } = &*self.network;
-        let receiver = Receiver { from, incarnation, sender, inputs, witness, paths };
+        let Network { inputs, data_loss, paths, .. } = &*self.network;
+        let receiver = Receiver { from, incarnation, sender, inputs, data_loss, paths };
         let closed = tokio::select! {
             biased;
             () = outdated(old.as_ref()) => Closed::Outdated,

@@ -3,7 +3,7 @@
 //! If there is no connection or no room in the buffer, a frame is dropped, as a network would drop
 //! it. Only answers are kept until there is a connection and room.
 
-use super::witness::SharedWitness;
+use super::data_loss::SharedDetector;
 use crate::limits::{LINK_ANSWER_BYTES_MAX, LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES};
 use ringleader_core::group::Message;
 use ringleader_core::host::GroupId;
@@ -155,24 +155,24 @@ pub(super) struct Open(Rc<Shared>);
 impl Open {
     /// Writes the buffered frames until the connection breaks. On a connection to a peer, only the
     /// first batch, which holds the greeting, is sent at once. Later batches wait until the
-    /// data-loss detector (`witness`) has cleared this node.
+    /// data-loss detector (`data_loss`) has cleared this node.
     pub(super) async fn write_to(
         &self,
         mut stream: impl AsyncWrite + Unpin,
-        witness: Option<&SharedWitness>,
+        data_loss: Option<&SharedDetector>,
     ) -> io::Error {
         let (mut batch, mut is_first, mut position) = (Vec::new(), true, 0);
         loop {
             self.0.filled.notified().await;
-            let witness = witness.filter(|_| !std::mem::take(&mut is_first));
-            if let Some(witness) = witness {
-                witness.cleared().await;
+            let data_loss = data_loss.filter(|_| !std::mem::take(&mut is_first));
+            if let Some(data_loss) = data_loss {
+                data_loss.cleared().await;
             }
             std::mem::swap(&mut batch, &mut *self.0.buffer.borrow_mut());
-            if let Some(witness) = witness
+            if let Some(data_loss) = data_loss
                 && self.0.supported.get() >= Some(FeatureLevel::THIRD)
             {
-                witness.prefix(&mut batch, &mut position);
+                data_loss.prefix(&mut batch, &mut position);
             }
             // Flush, because a TLS stream buffers part of the data.
             let written = async {

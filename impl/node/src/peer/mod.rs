@@ -6,6 +6,7 @@
 
 mod addresses;
 mod cluster;
+mod data_loss;
 mod discovery;
 mod fence;
 mod handshake;
@@ -21,7 +22,6 @@ mod seeds;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod transport;
-mod witness;
 
 pub(crate) use addresses::Addresses;
 pub use cluster::Cluster;

@@ -3,19 +3,19 @@
 //! that reconnects whenever the link breaks.
 
 use super::cluster::{Cluster, outdated};
+use super::data_loss::SharedDetector;
 use super::discovery::{PortLookup, discover};
 use super::fence::Fence;
 use super::handshake::{Established, FIRST_CLIENT, HandshakeError, Peers};
 use super::link::Link;
 use super::note::Note;
 use super::receive::{Closed, Receiver, Sender};
-use super::witness::SharedWitness;
 use crate::input::Input;
 use crate::limits::{CLIENTS_MAX, RECONNECT_DELAY_MAX, RECONNECT_DELAY_MIN};
 use crate::tasks::Spawner;
 use ringleader_core::group::Message;
 use ringleader_core::host::NodeId;
-use ringleader_core::host::fitness::Fitness;
+use ringleader_core::host::replica_health::ReplicaHealth;
 use ringleader_wire::cluster::{Purpose, Rejection};
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::packet::Packet;
@@ -34,7 +34,7 @@ use tokio::time::sleep;
 pub(crate) struct Network {
     pub(super) peers: Peers,
     pub(super) inputs: mpsc::Sender<Input>,
-    pub(crate) witness: SharedWitness,
+    pub(crate) data_loss: SharedDetector,
     pub(super) fence: RefCell<Fence>,
     pub(crate) paths: super::paths::Paths,
     spawner: Spawner,
@@ -70,7 +70,7 @@ impl Network {
         let network = Rc::new(Self {
             peers,
             inputs,
-            witness: SharedWitness::default(),
+            data_loss: SharedDetector::default(),
             fence: RefCell::default(),
             paths: super::paths::Paths::default(),
             spawner,
@@ -141,11 +141,12 @@ impl Network {
     /// Sends this node's health levels to every peer and every connected client. For a node that is
     /// reached through a relay, they are also sent over the direct link, because nothing else would
     /// show that node that the link works again.
-    pub(crate) fn announce_fitness(&self, fitness: Fitness) {
-        let note = Note::Fitness(fitness);
+    pub(crate) fn announce_replica_health(&self, replica_health: ReplicaHealth) {
+        let note = Note::ReplicaHealth(replica_health);
         self.announce(&note.frame());
-        if self.paths.has_any_detour() {
-            for node in self.peers_and_clients().into_iter().filter(|&it| self.paths.has_detour(it))
+        if self.paths.has_any_relay_route() {
+            for node in
+                self.peers_and_clients().into_iter().filter(|&it| self.paths.has_relay_route(it))
             {
                 self.push_note(node, &note);
             }
@@ -195,7 +196,7 @@ impl Network {
         if !self.awaits_notice(node) && self.peers.addresses.set(node, None) {
             self.links.borrow_mut().remove(&node);
             self.close_second_connection(node);
-            self.witness.give_up_on(node);
+            self.data_loss.give_up_on(node);
             // If the input channel is full, the open requests time out instead.
             let _ = self.inputs.try_send(Input::LinkDown(node));
             self.note_change();
@@ -240,7 +241,7 @@ impl Network {
     /// Releases the store, once the node has stopped.
     pub(crate) fn close(&self) {
         self.peers.addresses.close();
-        self.witness.close();
+        self.data_loss.close();
     }
 
     pub(super) fn is_client(&self) -> bool {
@@ -295,7 +296,7 @@ impl Network {
                         && !self.awaits_search.get()
                         && self.address(to).as_ref() == Some(&address)
                     {
-                        self.witness.give_up_on(to);
+                        self.data_loss.give_up_on(to);
                     }
                     let (is_misconfiguration, error) =
                         (error.is_misconfiguration(), self.peers.explain(&error));
@@ -360,9 +361,9 @@ impl Network {
     async fn send_on(&self, to: NodeId, link: &Link, connection: Established) -> Closed {
         let Established { stream, supported, old, .. } = connection;
         let (mut reading, writing) = tokio::io::split(stream);
-        let open = link.open(supported, self.witness.greeting(to));
+        let open = link.open(supported, self.data_loss.greeting(to));
         if !link.has_third_level() {
-            self.witness.give_up_on(to);
+            self.data_loss.give_up_on(to);
         }
         if (self.peers.addresses.may_move()
             || self.id().configured().and(to.configured()).is_none())
@@ -379,7 +380,7 @@ impl Network {
                 Ok(_) => Closed::Unexpected,
                 Err(error) => error.into(),
             },
-            error = open.write_to(writing, Some(&self.witness)) => error.into(),
+            error = open.write_to(writing, Some(&self.data_loss)) => error.into(),
         }
     }
 
@@ -393,9 +394,9 @@ impl Network {
     ) -> Closed {
         let (reading, writing) = tokio::io::split(connection.stream);
         let open = link.open(connection.supported, first);
-        let Self { inputs, witness, paths, .. } = self;
+        let Self { inputs, data_loss, paths, .. } = self;
         let receiver =
-            Receiver { from, incarnation, sender: Sender::Client, inputs, witness, paths };
+            Receiver { from, incarnation, sender: Sender::Client, inputs, data_loss, paths };
         tokio::select! {
             biased;
             error = open.write_to(writing, None) => error.into(),

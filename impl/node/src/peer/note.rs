@@ -7,7 +7,7 @@
 use crate::limits::SPACE_SERVICE;
 use bytes::{Bytes, BytesMut};
 use ringleader_core::host::NodeId;
-use ringleader_core::host::fitness::{Fitness, Grade};
+use ringleader_core::host::replica_health::{HealthLevel, ReplicaHealth};
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::{self, AnyFrame, Payload, PeerFrame};
 
@@ -15,7 +15,7 @@ use ringleader_wire::peer::{self, AnyFrame, Payload, PeerFrame};
 pub(crate) enum Note {
     /// The sender's health levels. A node sends them regularly, so they also show that it is
     /// running.
-    Fitness(Fitness),
+    ReplicaHealth(ReplicaHealth),
     /// Asks for a [`Note::Pong`] through the same relay. A ping that arrives directly means that
     /// its sender is receiving nothing from the recipient.
     Ping,
@@ -42,7 +42,7 @@ impl Note {
             [&[kind][..], &node.0.to_be_bytes(), &incarnation.to_be_bytes(), frame].concat()
         };
         let bytes = match self {
-            Self::Fitness(it) => vec![0, it.disk as u8, it.links as u8],
+            Self::ReplicaHealth(it) => vec![0, it.disk as u8, it.links as u8],
             Self::Ping => vec![1, 0],
             Self::Pong => vec![2, 0],
             Self::Echo(number) => [&[5][..], &number.to_be_bytes()].concat(),
@@ -54,12 +54,16 @@ impl Note {
     }
 
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
-        let grade =
-            |it: u8| [Grade::Sound, Grade::Suspect, Grade::Failed].get(usize::from(it)).copied();
+        let health_level = |it: u8| {
+            [HealthLevel::Sound, HealthLevel::Suspect, HealthLevel::Failed]
+                .get(usize::from(it))
+                .copied()
+        };
         match bytes[..] {
-            [0, disk, links] => {
-                Some(Self::Fitness(Fitness { disk: grade(disk)?, links: grade(links)? }))
-            }
+            [0, disk, links] => Some(Self::ReplicaHealth(ReplicaHealth {
+                disk: health_level(disk)?,
+                links: health_level(links)?,
+            })),
             [1, 0] => Some(Self::Ping),
             [2, 0] => Some(Self::Pong),
             [5, ref number @ ..] => Some(Self::Echo(u32::from_be_bytes(number.try_into().ok()?))),
@@ -107,9 +111,12 @@ mod tests {
     fn notes_arrive_whole_and_earlier_releases_ignore_them() {
         let [shortest, longest] =
             [0, CALL_BYTES_MAX].map(|it| PeerFrame::Message(1, Payload(vec![7; it].into())));
-        let fitness = Note::Fitness(Fitness { disk: Grade::Failed, links: Grade::Suspect });
+        let replica_health = Note::ReplicaHealth(ReplicaHealth {
+            disk: HealthLevel::Failed,
+            links: HealthLevel::Suspect,
+        });
         for note in [
-            fitness,
+            replica_health,
             Note::Ping,
             Note::Pong,
             Note::Echo(7),

@@ -20,11 +20,11 @@ use super::FIRST_CLIENT;
 use super::network::Network;
 use super::note::Note;
 use crate::limits::{
-    ANNOUNCEMENT_TICKS, DETOUR_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, REDIAL_TICKS_MAX,
-    REDIAL_TICKS_MIN, SNAPSHOT_STUCK_TICKS, STALL_TICKS, WANTED_TICKS,
+    ANNOUNCEMENT_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, REDIAL_TICKS_MAX, REDIAL_TICKS_MIN,
+    RELAY_ROUTE_TICKS, SNAPSHOT_STUCK_TICKS, STALL_TICKS, WANTED_TICKS,
 };
 use ringleader_core::host::NodeId;
-use ringleader_core::host::fitness::Fitness;
+use ringleader_core::host::replica_health::ReplicaHealth;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::peer::PeerFrame;
 use std::cell::{Cell, RefCell};
@@ -43,9 +43,9 @@ struct Path {
     quiet: u32,
     /// The health levels that the node last announced on the current connection. A node of an
     /// earlier release announces none.
-    fitness: Option<Fitness>,
+    replica_health: Option<ReplicaHealth>,
     /// The node that acts as the relay, and the number of ticks until the relay expires.
-    detour: Option<(NodeId, u32)>,
+    relay_route: Option<(NodeId, u32)>,
     /// The remaining ticks for which to search for a relay to a node whose address is unknown.
     wanted: u32,
     /// Whether the link was useless at the last tick.
@@ -74,7 +74,7 @@ struct Path {
 
 impl Path {
     fn is_mute(&self) -> bool {
-        self.fitness.is_some() && self.quiet >= MUTE_TICKS
+        self.replica_health.is_some() && self.quiet >= MUTE_TICKS
     }
 }
 
@@ -143,22 +143,22 @@ impl Paths {
 
     /// Records the health levels that a node has announced. `None` means that its connection has
     /// ended.
-    pub(crate) fn set_fitness(&self, node: NodeId, fitness: Option<Fitness>) {
-        self.change(node, |it| it.fitness = fitness);
+    pub(crate) fn set_replica_health(&self, node: NodeId, replica_health: Option<ReplicaHealth>) {
+        self.change(node, |it| it.replica_health = replica_health);
     }
 
     /// Opens or renews the relay to `node`, after a ping or pong from it has arrived via the node
     /// `through`.
-    pub(crate) fn open_detour(&self, node: NodeId, through: NodeId) {
-        self.change(node, |it| it.detour = Some((through, DETOUR_TICKS)));
+    pub(crate) fn open_relay_route(&self, node: NodeId, through: NodeId) {
+        self.change(node, |it| it.relay_route = Some((through, RELAY_ROUTE_TICKS)));
     }
 
-    pub(crate) fn has_detour(&self, node: NodeId) -> bool {
-        self.get(node).detour.is_some()
+    pub(crate) fn has_relay_route(&self, node: NodeId) -> bool {
+        self.get(node).relay_route.is_some()
     }
 
-    pub(crate) fn has_any_detour(&self) -> bool {
-        self.nodes.borrow().values().any(|it| it.detour.is_some())
+    pub(crate) fn has_any_relay_route(&self) -> bool {
+        self.nodes.borrow().values().any(|it| it.relay_route.is_some())
     }
 }
 
@@ -169,20 +169,20 @@ impl Network {
 
     /// Returns whether a node is responding, either directly or through a relay.
     pub(crate) fn has_way(&self, to: NodeId) -> bool {
-        self.paths.has_detour(to) || self.has_useful_link(to)
+        self.paths.has_relay_route(to) || self.has_useful_link(to)
     }
 
     /// Returns a node's health levels, or `None` if the node is not responding.
-    pub(crate) fn fitness(&self, of: NodeId) -> Option<Fitness> {
-        self.has_way(of).then(|| self.paths.get(of).fitness.unwrap_or_default())
+    pub(crate) fn replica_health(&self, of: NodeId) -> Option<ReplicaHealth> {
+        self.has_way(of).then(|| self.paths.get(of).replica_health.unwrap_or_default())
     }
 
     /// Returns the peers that are running, but that this node reaches only through a relay.
     pub(crate) fn broken_links(&self) -> Vec<NodeId> {
-        if !self.paths.has_any_detour() {
+        if !self.paths.has_any_relay_route() {
             return Vec::new();
         }
-        self.peers().into_iter().filter(|&it| self.paths.has_detour(it)).collect()
+        self.peers().into_iter().filter(|&it| self.paths.has_relay_route(it)).collect()
     }
 
     /// Queues a note on the direct link to a node.
@@ -194,7 +194,7 @@ impl Network {
     /// was definitely not sent.
     pub(crate) fn push(&self, to: NodeId, frame: &PeerFrame) -> bool {
         let path = self.paths.get(to);
-        match (path.detour, self.link(to)) {
+        match (path.relay_route, self.link(to)) {
             _ if self.is_fenced(to) => false,
             (Some((through, _)), _) => self.push_note(through, &Note::relay(to, frame)),
             // Send only one-way messages to a mute peer. No caller waits for an answer to them, so
@@ -214,7 +214,7 @@ impl Network {
     /// Sends an answer. If there is no path to the node, the answer is kept for the next
     /// connection.
     pub(crate) fn push_answer(&self, to: NodeId, frame: &PeerFrame) {
-        if !(self.paths.has_detour(to) && self.push(to, frame))
+        if !(self.paths.has_relay_route(to) && self.push(to, frame))
             && let Some(link) = self.link(to)
         {
             link.push_answer(frame);
@@ -234,13 +234,14 @@ impl Network {
         self.paths.nodes.borrow_mut().retain(|&node, path| {
             (path.quiet, path.wanted) =
                 (path.quiet.saturating_add(1), path.wanted.saturating_sub(1));
-            path.detour =
-                path.detour.and_then(|(through, ticks)| Some((through, ticks.checked_sub(1)?)));
+            path.relay_route = path
+                .relay_route
+                .and_then(|(through, ticks)| Some((through, ticks.checked_sub(1)?)));
             self.watch_connection(node, path);
             self.watch_second_connection(node, path);
             let works = !path.is_mute() && self.is_up(node);
             let (has_way, is_useless) =
-                (works || path.detour.is_some(), !works || path.avoided > 0);
+                (works || path.relay_route.is_some(), !works || path.avoided > 0);
             lost.extend(
                 (std::mem::replace(&mut path.had_way, has_way) && !has_way).then_some(node),
             );
@@ -250,9 +251,9 @@ impl Network {
                 && is_useless
                 && is_sought(&node, path)
             {
-                useless.push((node, path.detour.map(|it| it.0)));
+                useless.push((node, path.relay_route.map(|it| it.0)));
             }
-            is_sought(&node, path) || path.detour.is_some()
+            is_sought(&node, path) || path.relay_route.is_some()
         });
         self.ping(&peers, &useless);
         lost
@@ -269,7 +270,8 @@ impl Network {
         let Some(link) = self.link(node).filter(|it| it.is_up() && node < FIRST_CLIENT) else {
             return;
         };
-        let announces = path.fitness.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
+        let announces =
+            path.replica_health.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
         let is_silent = announces && path.quiet >= MUTE_TICKS;
         if is_silent {
             // The ping also gives TCP something to deliver. Without outstanding data, TCP never
@@ -299,7 +301,7 @@ impl Network {
     /// Pings each node through its current relay or, if it has none, through the next peer in turn.
     fn ping(&self, peers: &[NodeId], nodes: &[(NodeId, Option<NodeId>)]) {
         let is_relay =
-            |&it: &NodeId| self.has_useful_link(it) && self.paths.get(it).fitness.is_some();
+            |&it: &NodeId| self.has_useful_link(it) && self.paths.get(it).replica_health.is_some();
         let relays: Vec<_> =
             peers.iter().copied().filter(|_| !nodes.is_empty()).filter(is_relay).collect();
         let turn = self.paths.turn.replace(self.paths.turn.get().wrapping_add(1));

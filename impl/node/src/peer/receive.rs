@@ -1,8 +1,8 @@
 //! The receiving side of one connection. It splits the stream into frames, and sends the driver one
 //! input for each read from the socket.
 
+use super::data_loss::{Greeted, SharedDetector};
 use super::transport::read_some;
-use super::witness::{Greeted, SharedWitness};
 use crate::input::{Arrived, Input};
 use crate::limits::FRAME_TIMEOUT;
 use bytes::BytesMut;
@@ -57,7 +57,7 @@ pub(super) struct Receiver<'a> {
     pub(super) incarnation: Incarnation,
     pub(super) sender: Sender,
     pub(super) inputs: &'a mpsc::Sender<Input>,
-    pub(super) witness: &'a SharedWitness,
+    pub(super) data_loss: &'a SharedDetector,
     pub(super) paths: &'a super::paths::Paths,
 }
 
@@ -69,7 +69,7 @@ impl Receiver<'_> {
         mut stream: impl AsyncRead + Unpin,
         mut bytes: BytesMut,
     ) -> Closed {
-        let Self { from, incarnation, inputs, witness, paths, sender } = self;
+        let Self { from, incarnation, inputs, data_loss, paths, sender } = self;
         let mut greeted = Greeted::NotYet;
         let (mut group, mut unfinished_since) = (GroupId(0), None::<Instant>);
         loop {
@@ -85,12 +85,12 @@ impl Receiver<'_> {
                 return Closed::Unfinished;
             }
             if sender == Sender::Peer {
-                frames.retain(|frame| witness.admits(from, &mut greeted, frame));
+                frames.retain(|frame| data_loss.admits(from, &mut greeted, frame));
             }
             // Let an address through before this node is cleared, because a peer that has moved may
             // itself be waiting for this node's greeting.
             if !frames.iter().all(|it| matches!(it, Arrived::Peer(PeerFrame::Address(_)))) {
-                witness.cleared().await;
+                data_loss.cleared().await;
             }
             if !frames.is_empty()
                 && inputs.send(Input::Frames { from, incarnation, frames }).await.is_err()
@@ -146,9 +146,9 @@ mod tests {
     async fn a_frame_with_a_damaged_length_closes_its_connection() {
         let (inputs, _received) = mpsc::channel(1);
         let (from, incarnation) = (NodeId(1), Incarnation(1));
-        let (inputs, witness) = (&inputs, &SharedWitness::default());
+        let (inputs, data_loss) = (&inputs, &SharedDetector::default());
         let (sender, paths) = (Sender::Peer, &Paths::default());
-        let receiver = Receiver { from, incarnation, sender, inputs, witness, paths };
+        let receiver = Receiver { from, incarnation, sender, inputs, data_loss, paths };
         let (mut whole, (mut sending, receiving)) = (Vec::new(), tokio::io::duplex(1_024));
         frame::encode_into(&Frame::Group(GroupNumber(0)), &mut whole);
         let mut damaged = whole.clone();

@@ -7,22 +7,22 @@
 //!
 //! This module is not part of the stable interface.
 
+mod failpoint;
 mod files;
-mod mishap;
 mod names;
 mod net;
 mod pace;
 mod scheduler;
 
+pub(crate) use failpoint::stalest_replica;
+pub use failpoint::{Call, Failpoint, Hint, failpoint, loses};
 pub use files::{Files, files};
-pub(crate) use mishap::stalest_replica;
-pub use mishap::{Call, Hint, Mishap, loses, mishap};
 pub use names::{connect, too_slow};
 pub(crate) use names::{is_unresolved, resolve};
 pub use net::{Listener, SimulatedListener, SimulatedStream, Stream};
 pub(crate) use pace::{connection_time, note_step, set_round_trip};
 pub use pace::{paced, paced_timeout, while_connecting};
-pub(crate) use scheduler::RunQueueDelay;
+pub(crate) use scheduler::SchedulerStatistics;
 
 use crate::tasks::LocalBoxFuture;
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -94,8 +94,8 @@ pub trait System {
     /// were open.
     fn is_overloaded(&self) -> bool;
 
-    /// See [`mishap()`].
-    fn mishap(&self, _call: Call) -> Option<Mishap> {
+    /// See [`failpoint()`].
+    fn failpoint(&self, _call: Call) -> Option<Failpoint> {
         None
     }
 

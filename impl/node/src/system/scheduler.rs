@@ -7,9 +7,9 @@ use std::time::Duration;
 
 /// The scheduler's statistics of one thread.
 #[derive(Debug)]
-pub(crate) struct RunQueueDelay(File);
+pub(crate) struct SchedulerStatistics(File);
 
-impl RunQueueDelay {
+impl SchedulerStatistics {
     /// Opens the statistics of the calling thread. Returns `None` on systems other than Linux, and
     /// in a simulation, which must not depend on them.
     pub(crate) fn of_this_thread() -> Option<Self> {
@@ -46,7 +46,7 @@ mod tests {
     fn the_kernel_gives_the_time_on_a_core_and_then_the_wait_for_one() {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"71000000 3349696 12\n", 0).unwrap();
-        let statistics = RunQueueDelay(file);
+        let statistics = SchedulerStatistics(file);
         assert_eq!(statistics.cpu_time(), Some(Duration::from_millis(71)));
         assert_eq!(statistics.micros(), Some(3_349));
     }

@@ -1,7 +1,7 @@
 //! Common interfaces to the two kinds of application state machine (in memory and on disk) and to
-//! their two adapters. `Ledger` and the drivers use them.
+//! their two adapters. `Bookkeeping` and the drivers use them.
 
-use super::ledger::Ledger;
+use super::bookkeeping::Bookkeeping;
 use super::machine::{
     Apply, Batch, BoxError, DiskStateMachine, Records, StateMachine, attempted, guarded,
 };
@@ -151,11 +151,11 @@ pub trait EmbeddedState: ReplicatedState + 'static {
     fn place(&self) -> &Place<Self::Machine>;
 
     /// Returns the library's own part of the replicated state.
-    fn ledger(&self) -> &Ledger;
+    fn bookkeeping(&self) -> &Bookkeeping;
 
     /// Returns the replicated list of members.
     fn members(&self) -> &super::Members {
-        &self.ledger().members
+        &self.bookkeeping().members
     }
 
     /// Checks at startup that the application's state matches this replica's log.

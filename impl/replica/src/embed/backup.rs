@@ -6,9 +6,9 @@
 //! block with the length 2^64 - 1 marks the end. Each block ends with a running checksum of all
 //! blocks so far.
 
+use super::bookkeeping::{Bookkeeping, Kind, Limits, failed};
 use super::bridge::Bridge;
 use super::encoding::{Reader, THIRD_VERSION, Writer, later_version};
-use super::ledger::{Kind, Ledger, Limits, failed};
 use super::machine::{DiskStateMachine, Records, attempted};
 use super::on_disk::{restore_all, sync};
 use crate::action::LogRecord;
@@ -141,15 +141,16 @@ impl<R: Read> Backup<R> {
             (Kind::InMemory, last)
         };
         let store = view.store().clone();
-        let mut ledger = Ledger::new(kind, view, Limits::default(), Rc::<Bridge>::default());
-        ledger.members.voters = founders;
-        ledger.begin_after(index, required);
+        let mut bookkeeping =
+            Bookkeeping::new(kind, view, Limits::default(), Rc::<Bridge>::default());
+        bookkeeping.members.voters = founders;
+        bookkeeping.begin_after(index, required);
         store.blocking(|| {
-            ledger.save(rest)?;
-            ledger.view.checkpoint().map_err(failed)
+            bookkeeping.save(rest)?;
+            bookkeeping.view.checkpoint().map_err(failed)
         })?;
         let mark = SnapshotMark {
-            end: LogEnd { term: Term(1), index: ledger.applied },
+            end: LogEnd { term: Term(1), index: bookkeeping.applied },
             members_index: LogIndex::ZERO,
             members: Membership { voters: founders, ..Membership::default() },
         };

@@ -151,7 +151,8 @@ impl Members {
     #[must_use]
     pub fn learners(&self) -> Vec<PeerId> {
         let all = self.table().into_iter().flat_map(MemberTable::members);
-        let staying = all.filter(|it| it.1 != Standing::Leaving).map(|(member, _)| member.seat());
+        let staying =
+            all.filter(|it| it.1 != Standing::Leaving).map(|(member, _)| member.peer_id());
         staying.filter(|it| !self.voters.contains(it.slot)).collect()
     }
 

@@ -19,7 +19,7 @@
 //! | `identity` | the id that distinguishes a cluster from an earlier one with the same settings |
 //! | `caller` | the client's side of a session |
 //! | `bridge` | local, unreplicated data that the state passes to the member that runs it |
-//! | `ledger` | the library's own replicated state, and its image in the store |
+//! | `bookkeeping` | the library's own replicated state, and its image in the store |
 //! | `backup` | the backup file, and the first snapshot of a cluster that is created from a backup |
 //! | `state` | the adapter for a machine in memory |
 //! | `on_disk` | the adapter for a machine with its own storage, and the transfer of its snapshots |
@@ -27,11 +27,11 @@
 mod application;
 #[doc(hidden)]
 pub mod backup;
+mod bookkeeping;
 mod bridge;
 mod caller;
 mod encoding;
 mod identity;
-mod ledger;
 mod machine;
 mod members;
 mod on_disk;
@@ -43,6 +43,8 @@ pub mod typed;
 #[doc(hidden)]
 pub use application::{Application, EmbeddedState, InMemory, Place};
 #[doc(hidden)]
+pub use bookkeeping::{Bookkeeping, Limits};
+#[doc(hidden)]
 pub use bridge::Bridge;
 #[doc(hidden)]
 pub use caller::{Call, Caller};
@@ -50,8 +52,6 @@ pub use caller::{Call, Caller};
 pub use encoding::{ANSWERS_BYTES_MAX, BYTES_MAX, CommandId, Commands, Items, Request, Response};
 #[doc(hidden)]
 pub use identity::{Lineage, Origin};
-#[doc(hidden)]
-pub use ledger::{Ledger, Limits};
 #[doc(hidden)]
 pub use machine::guarded;
 pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};

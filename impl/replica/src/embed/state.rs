@@ -1,9 +1,9 @@
 //! The adapter between an in-memory [`StateMachine`] and the host. The machine's snapshot is stored
-//! as part of the image of the library's own state (the `Ledger`).
+//! as part of the image of the library's own state (the `Bookkeeping`).
 
 use super::application::{Application, EmbeddedState, InMemory, Place};
+use super::bookkeeping::{Bookkeeping, Kind, Limits, failed};
 use super::bridge::Bridge;
-use super::ledger::{Kind, Ledger, Limits, failed};
 use super::machine::{StateMachine, attempted, guarded};
 use crate::host::States;
 use crate::state::{ReplicatedState, SentState, Staging, StateError};
@@ -19,7 +19,7 @@ use std::rc::Rc;
 /// A [`StateMachine`] as the state of a replica.
 pub struct Embedded<M> {
     machine: Place<InMemory<M>>,
-    ledger: Ledger,
+    bookkeeping: Bookkeeping,
     /// Whether a replica has changed the machine, after which no other replica may open it. A
     /// second replica is possible because a new member with an id below 64 starts with a replica in
     /// the slot of that id, and the member table may then replace that replica.
@@ -35,21 +35,21 @@ impl<M: StateMachine + 'static> Embedded<M> {
     pub fn states(machine: M, store: Store, limits: Limits, bridge: Rc<Bridge>) -> States<Self> {
         let (machine, is_used) = (Place::new(Box::new(InMemory(machine))), Rc::default());
         let open = move |_, view| {
-            let ledger = Ledger::new(Kind::InMemory, view, limits, Rc::clone(&bridge));
-            Self::open(machine.clone(), ledger, Rc::clone(&is_used))
+            let bookkeeping = Bookkeeping::new(Kind::InMemory, view, limits, Rc::clone(&bridge));
+            Self::open(machine.clone(), bookkeeping, Rc::clone(&is_used))
         };
         States::Stored { store, home_groups: 1, open: Box::new(open) }
     }
 
     fn open(
         machine: Place<InMemory<M>>,
-        ledger: Ledger,
+        bookkeeping: Bookkeeping,
         is_used: Rc<Cell<bool>>,
     ) -> Result<Self, StateError> {
         if is_used.get() {
             return Err(StateError::new("a second group"));
         }
-        let mut state = Self { machine, ledger, is_used, owes_checkpoint: false };
+        let mut state = Self { machine, bookkeeping, is_used, owes_checkpoint: false };
         if state.view().applied() > 0 {
             state.load()?;
         }
@@ -57,7 +57,7 @@ impl<M: StateMachine + 'static> Embedded<M> {
     }
 
     fn view(&mut self) -> &mut View {
-        &mut self.ledger.view
+        &mut self.bookkeeping.view
     }
 
     /// Writes an image of the state to the view. Returns false if that is not possible yet, because
@@ -65,13 +65,13 @@ impl<M: StateMachine + 'static> Embedded<M> {
     /// `snapshot` changes nothing, so the member then continues with its log and its previous
     /// image.
     fn save(&mut self) -> Result<bool, StateError> {
-        if self.machine.is_empty() || self.ledger.is_within_batch() {
+        if self.machine.is_empty() || self.bookkeeping.is_within_batch() {
             return Ok(false);
         }
-        if self.ledger.has_changed() {
+        if self.bookkeeping.has_changed() {
             match self.machine.with(|it| guarded("snapshot", || it.0.snapshot())) {
-                Ok(snapshot) => self.ledger.save(snapshot)?,
-                Err(error) => self.ledger.bridge.note_snapshot_failure(&error),
+                Ok(snapshot) => self.bookkeeping.save(snapshot)?,
+                Err(error) => self.bookkeeping.bridge.note_snapshot_failure(&error),
             }
         }
         Ok(true)
@@ -88,7 +88,7 @@ impl<M: StateMachine + 'static> Embedded<M> {
     fn load(&mut self) -> Result<(), StateError> {
         self.is_used.set(true);
         self.machine.with(|machine| {
-            self.ledger.load(|snapshot| attempted("restore", || machine.0.restore(snapshot)))
+            self.bookkeeping.load(|snapshot| attempted("restore", || machine.0.restore(snapshot)))
         })
     }
 }
@@ -100,8 +100,8 @@ impl<M: StateMachine + 'static> EmbeddedState for Embedded<M> {
         &self.machine
     }
 
-    fn ledger(&self) -> &Ledger {
-        &self.ledger
+    fn bookkeeping(&self) -> &Bookkeeping {
+        &self.bookkeeping
     }
 }
 
@@ -110,7 +110,8 @@ impl<M: StateMachine + 'static> machine::StateMachine for Embedded<M> {
     type Answer = Result<Command, StateError>;
 
     fn apply(&mut self, index: LogIndex, request: &Command) -> Self::Answer {
-        let response = self.machine.with(|machine| self.ledger.apply(index, request, machine))?;
+        let response =
+            self.machine.with(|machine| self.bookkeeping.apply(index, request, machine))?;
         self.begin_owed_checkpoint().map(|()| response)
     }
 }
@@ -125,19 +126,19 @@ impl<M: StateMachine + 'static> ReplicatedState for Embedded<M> {
         more: &mut dyn FnMut() -> bool,
     ) -> Result<bool, StateError> {
         self.is_used.set(true);
-        self.machine.with(|machine| self.ledger.advance(index, request, machine, more))
+        self.machine.with(|machine| self.bookkeeping.advance(index, request, machine, more))
     }
 
     fn set_members(&mut self, members: Membership) {
-        self.ledger.members.voters = members.voters;
+        self.bookkeeping.members.voters = members.voters;
     }
 
     fn read(&self, request: &Command) -> Result<Command, StateError> {
-        self.ledger.read(request, |query| self.machine.with(|it| it.query(query)))
+        self.bookkeeping.read(request, |query| self.machine.with(|it| it.query(query)))
     }
 
     fn applied(&self) -> LogIndex {
-        self.ledger.applied
+        self.bookkeeping.applied
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
@@ -158,11 +159,11 @@ impl<M: StateMachine + 'static> ReplicatedState for Embedded<M> {
     }
 
     fn snapshot(&self) -> Result<Self::Snapshot, StateError> {
-        self.ledger.snapshot()
+        self.bookkeeping.snapshot()
     }
 
     fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError> {
-        self.ledger.stage(part, content.as_bytes())
+        self.bookkeeping.stage(part, content.as_bytes())
     }
 
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError> {

@@ -99,9 +99,9 @@ impl<S: ReplicatedState> HostedReplica<S> {
         if let Message::Append { commit, .. } = &message {
             self.announced = *commit;
         }
-        let Record { seat, roster, .. } = &self.record;
-        let holder = roster.in_slot(to)?;
-        let envelope = Envelope::new(group, *seat, holder.seat(), roster.version);
+        let Record { seat: peer_id, roster: peer_list, .. } = &self.record;
+        let holder = peer_list.in_slot(to)?;
+        let envelope = Envelope::new(group, *peer_id, holder.peer_id(), peer_list.version);
         Some(HostAction::Send { to: holder.node, packet: Packet::Raft(envelope, message) })
     }
 

@@ -122,10 +122,10 @@ impl<S: ReplicatedState> Host<S> {
         now: Now,
         id: RequestId,
         group: GroupId,
-        roster: PeerList,
+        peer_list: PeerList,
         create: bool,
     ) -> Result<(), StateError> {
-        let result = self.take_peer_list(now, group, &{ roster }, create)?;
+        let result = self.take_peer_list(now, group, &{ peer_list }, create)?;
         // Reply only once all pending changes are durable. Even if this call changed nothing, an
         // earlier call may have made the same change.
         match (result, self.lifecycle.due.back()) {
@@ -141,11 +141,11 @@ impl<S: ReplicatedState> Host<S> {
         &mut self,
         now: Now,
         group: GroupId,
-        roster: &PeerList,
+        peer_list: &PeerList,
         create: bool,
     ) -> Result<Result<(), AssignRefusal>, StateError> {
         let Some(store) = self.store.clone() else { return Ok(Err(AssignRefusal::FixedGroups)) };
-        let assigned = match self.lifecycle.registry.assign(group, roster, create) {
+        let assigned = match self.lifecycle.registry.assign(group, peer_list, create) {
             Ok(assigned) if assigned.changes => assigned,
             unchanged => return Ok(unchanged.map(drop)),
         };

@@ -71,7 +71,7 @@ pub use start::{HostConfig, JOURNALS, Opener, States};
 use crate::action::{Action, Event, Outcome, Refusal};
 use crate::group_commit::Written;
 use crate::limits::UNAPPLIED_BYTES_MAX;
-use crate::repair::{Donation, Offer};
+use crate::repair::{Offer, RepairSnapshot};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
 use action::Finished;
@@ -297,12 +297,23 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     /// Advances the transfer of a repair snapshot. See [`Replica::donate`].
+    pub fn send_repair_snapshot(
+        &mut self,
+        group: GroupId,
+        transfer: &mut RepairSnapshot,
+    ) -> Result<Offer<S::Snapshot>, StateError> {
+        self.touch(group)
+            .map_or(Ok(Offer::Withdrawn), |it| it.replica.send_repair_snapshot(transfer))
+    }
+
+    /// The released name of [`Self::send_repair_snapshot`].
+    #[doc(hidden)]
     pub fn donate(
         &mut self,
         group: GroupId,
-        transfer: &mut Donation,
+        transfer: &mut RepairSnapshot,
     ) -> Result<Offer<S::Snapshot>, StateError> {
-        self.touch(group).map_or(Ok(Offer::Withdrawn), |it| it.replica.donate(transfer))
+        self.send_repair_snapshot(group, transfer)
     }
 
     /// Returns this node's replica of a group.
@@ -324,8 +335,15 @@ impl<S: ReplicatedState> Host<S> {
     /// Returns the durable peer list of this node's replica of a group. A home group starts without
     /// a peer list.
     #[must_use]
+    pub fn peer_list(&self, group: GroupId) -> Option<&PeerList> {
+        Some(&self.replicas.get(&group)?.record.roster).filter(|peer_list| peer_list.version > 0)
+    }
+
+    /// The released name of [`Self::peer_list`].
+    #[doc(hidden)]
+    #[must_use]
     pub fn roster(&self, group: GroupId) -> Option<&PeerList> {
-        Some(&self.replicas.get(&group)?.record.roster).filter(|roster| roster.version > 0)
+        self.peer_list(group)
     }
 
     /// Returns the node that holds a slot of a group.

@@ -21,12 +21,12 @@ impl<S: ReplicatedState> Host<S> {
     pub fn receive(&mut self, now: Now, from: NodeId, packet: Packet) -> Result<(), StateError> {
         match packet {
             Packet::Raft(envelope, message) => self.on_message(now, from, envelope, message),
-            Packet::Roster(group, roster) => {
-                if self.roster(group).is_some_and(|ours| ours.version > roster.version) {
+            Packet::Roster(group, peer_list) => {
+                if self.peer_list(group).is_some_and(|ours| ours.version > peer_list.version) {
                     self.send_peer_list(now, from, group);
                 }
                 // A refused peer list changes nothing.
-                self.take_peer_list(now, group, &roster, false).map(drop)
+                self.take_peer_list(now, group, &peer_list, false).map(drop)
             }
             Packet::Beat(beat) => {
                 self.on_beat(from, &beat);
@@ -44,9 +44,9 @@ impl<S: ReplicatedState> Host<S> {
         envelope: Envelope,
         mut message: Message<Command>,
     ) -> Result<(), StateError> {
-        let Envelope { group, from, to, roster, .. } = envelope;
+        let Envelope { group, from, to, roster: peer_list, .. } = envelope;
         let Some(hosted) = self.replicas.get(&group) else { return Ok(()) };
-        let admission = hosted.record.admit(node, from, to, roster);
+        let admission = hosted.record.admit(node, from, to, peer_list);
         let is_full = self.is_full() && group != GroupId::CONTROL;
         let replica = &hosted.replica;
         let limit = if is_full { UNAPPLIED_BYTES_WHILE_FULL } else { UNAPPLIED_BYTES_MAX };

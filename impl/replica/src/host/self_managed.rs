@@ -18,7 +18,7 @@ impl<S: ReplicatedState> Host<S> {
         learners: &[PeerId],
     ) -> Result<(), StateError> {
         let Some(hosted) = self.replicas.get(&group) else { return Ok(()) };
-        let holder = |it: &PeerId| Some(hosted.record.roster.in_slot(it.slot)?.seat());
+        let holder = |it: &PeerId| Some(hosted.record.roster.in_slot(it.slot)?.peer_id());
         let slots =
             learners.iter().filter(|it| holder(it) == Some(**it)).map(|it| it.slot).collect();
         if hosted.replica.group().is_leader() && !learners.is_empty() {

@@ -25,7 +25,7 @@ mod thresholds;
 pub use directory::Directory;
 pub use registry::{ASK_TIMEOUT, PutError, Registry};
 
-use ringleader_core::control::{Cut, Extent, Holding, NodeInfo, NodeRecord, Policy};
+use ringleader_core::control::{Cut, Extent, NodeInfo, NodeRecord, Policy, RangeReport};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_platform::config::Config;
@@ -59,7 +59,7 @@ pub trait LoadAdvisor {
 
     /// If this node is overloaded, marks the busiest table of a home group to be detached into its
     /// own partition. The control plane can move only partitions.
-    fn relieve(&self, group: GroupId, holdings: &mut [Holding]);
+    fn relieve(&self, group: GroupId, holdings: &mut [RangeReport]);
 }
 
 /// Creates the registry of a node or of a stand-alone router.

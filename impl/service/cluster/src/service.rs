@@ -10,7 +10,7 @@ pub mod comparison;
 pub mod maintenance;
 pub mod notices;
 mod pages;
-pub mod redating;
+pub mod retimestamping;
 mod streams;
 mod tables;
 mod transactions;

@@ -72,7 +72,7 @@ pub fn start(
         States::Stored { store: shared_store, home_groups: config.groups, open: opener(&schedule) };
     let (node, running) = Node::start_on(options, (wal, &recovered), states, peers)
         .map_err(|error| failure(config, &error))?;
-    spawn_until_stopped(&node, node.start_witness(runs, log_end));
+    spawn_until_stopped(&node, node.start_data_loss_detection(runs, log_end));
     node.watch_disks(space.reserves);
     spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
     // The driver has not run yet, so no call can arrive before the peer services below are

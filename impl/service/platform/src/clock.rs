@@ -145,8 +145,8 @@ pub fn expiry_ms() -> u64 {
 
 /// Returns how far the time has jumped ahead if the hold-down period after that jump is still
 /// running, and otherwise 0.
-pub fn doubted_gap_ms() -> u64 {
-    keeper().doubted_gap_ms()
+pub fn held_gap_ms() -> u64 {
+    keeper().held_gap_ms()
 }
 
 /// Returns whether data that expires at `due_ms` may be deleted now.
@@ -177,8 +177,8 @@ pub fn pending_step() -> Option<String> {
 
 /// Describes a jump in time whose hold-down period is still running, if there is one. Nothing
 /// expires by the new time until that period ends.
-pub fn doubted_gap() -> Option<String> {
-    let (gap_ms, until) = keeper().clock()?.doubted_gap()?;
+pub fn held_gap() -> Option<String> {
+    let (gap_ms, until) = keeper().clock()?.held_gap()?;
     let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
     Some(format!(
         "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min"

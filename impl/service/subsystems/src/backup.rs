@@ -1,7 +1,7 @@
 //! Backups, point-in-time recovery, exports and imports. The rules are in [`ringleader_core::backup`].
 //!
 //! The leader of group 0 is the *coordinator*, and every node forwards these requests to it. The
-//! coordinator keeps its state in the *backup catalog* (`Ledger`), which is stored in that group so
+//! coordinator keeps its state in the *backup catalog* (`BackupCatalog`), which is stored in that group so
 //! that the next leader can resume from it.
 //!
 //! The coordinator runs one task per archived table and one task per *job*. A table's task runs
@@ -14,7 +14,7 @@
 //! | `calls` | the requests between nodes |
 //! | `groups` | commands and reads for the groups of a table |
 //! | `upload` | a partition leader's work |
-//! | `records`, `ledger` | what the coordinator stores, and how |
+//! | `records`, `backup_catalog` | what the coordinator stores, and how |
 //! | `coordinator` | starting and stopping the coordinator's tasks |
 //! | `table`, `round`, `expiry` | beginning and ending the series of a table; one round; deleting old files |
 //! | `deletion` | freezing a deleted table, and beginning its system backup |
@@ -31,6 +31,7 @@
 //! | `reply` | the JSON that operators receive |
 
 mod api;
+mod backup_catalog;
 mod calls;
 mod common_time;
 mod coordinator;
@@ -40,7 +41,6 @@ mod groups;
 mod job;
 mod keys;
 mod kv;
-mod ledger;
 mod load;
 mod losses;
 mod misdating;
@@ -54,7 +54,7 @@ mod table;
 mod turns;
 mod upload;
 
-pub use api::Revival;
+pub use api::DisasterRestore;
 pub use refusal::Refusal;
 
 use crate::admission::Admission;
@@ -80,7 +80,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 /// The group that stores the backup catalog.
-const LEDGER_GROUP: GroupId = GroupId(0);
+const BACKUP_CATALOG_GROUP: GroupId = GroupId(0);
 
 /// The maximum number of files that a node collects and uploads at once. This bounds the memory
 /// that they use.
@@ -211,7 +211,7 @@ impl Backups {
     /// this node is not the coordinator yet, and so cannot tell.
     pub fn has_work(&self) -> bool {
         self.coordinator.borrow().upgrade().is_none_or(|it| {
-            let documents = it.ledger.documents();
+            let documents = it.backup_catalog.documents();
             let is_archived = |table| table::wants_rounds(&documents, table);
             documents.tables.values().any(|it| it.guard.is_some() || is_archived(it))
                 || !it.jobs.borrow().is_empty()

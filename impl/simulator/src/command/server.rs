@@ -54,7 +54,7 @@ pub(crate) struct Arguments {
     encrypted: bool,
     /// Run only the seeds whose settings or faults contain this text, such as `hung disk`,
     /// `loss of several` or `theme: large`. Case is ignored. The option may be repeated.
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", value_parser = with_present_terms)]
     having: Vec<String>,
     /// Has no effect: every violation fails its batch.
     #[arg(long = "strict", hide = true)]
@@ -349,4 +349,11 @@ impl Arguments {
         }
         Ok(story + "\n" + &diagram::text(&server::draw(&plan, self.story_steps)))
     }
+}
+
+/// Translates the words that releases used in a plan, so that a filter such as `--having 'theme: errors'` keeps working.
+#[expect(clippy::unnecessary_wraps, reason = "the form that clap takes")]
+fn with_present_terms(filter: &str) -> Result<String, std::convert::Infallible> {
+    let renamed = [("theme", "profile"), ("mishap", "failpoint"), ("Mishap", "Failpoint")];
+    Ok(renamed.iter().fold(filter.to_owned(), |text, (old, new)| text.replace(old, new)))
 }

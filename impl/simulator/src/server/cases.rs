@@ -509,7 +509,7 @@ fn an_idle_router_connects_again_after_every_node_has_lost_power() {
         sleep_ms(5_000).await;
         // Suppress the router's periodic calls. They would give TCP data to deliver, and so reveal
         // the dead connections.
-        world.mishaps.refuse_services(FOUNDERS, 4_000);
+        world.failpoints.refuse_services(FOUNDERS, 4_000);
         sleep_ms(500).await;
         for machine in &world.machines()[..FOUNDERS] {
             assert!(machine.end(Ending::PowerLoss, 1_500, Sequel::Restart));
@@ -528,7 +528,7 @@ fn a_node_does_not_trust_its_own_clock_because_its_peers_are_busy() {
         create_orders(client).await;
         let ahead = &world.machines()[2];
         ahead.clock.borrow_mut().offset_ms += 3_600_000;
-        world.mishaps.refuse_services(2, 8_000);
+        world.failpoints.refuse_services(2, 8_000);
         assert!(ahead.end(Ending::PowerLoss, 50, Sequel::Restart));
         sleep_ms(3_000).await;
         let item = json!({ "id": { "S": "a" }, "line": { "N": "1" } });

@@ -8,7 +8,7 @@ use super::connection::Connections;
 use super::exemptions::Exemption;
 use super::record::Record;
 use super::settle::Pending;
-use super::times::{DOUBT_ENDS, JUMPED};
+use super::times::{HOLD_DOWN_ENDS, JUMPED};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
 use serde_json::Value;
@@ -21,7 +21,7 @@ const ROUTE: &str = "/ringleader/check";
 pub(super) const FOUND: &str = "a check has found differences";
 
 pub(super) const EVENTS: [&str; 3] =
-    ["check: copies are equal", "check: copies are compared under faults", DOUBT_ENDS];
+    ["check: copies are equal", "check: copies are compared under faults", HOLD_DOWN_ENDS];
 
 /// A time that is longer than any hold-down period, and longer than the retention of a stream
 /// record.
@@ -124,11 +124,11 @@ async fn is_doubting(world: &Rc<World>, report: &impl Fn(Pending)) -> bool {
 pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
     while world.skipped.get().0 > 0 && is_doubting(world, &report).await {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
-        let has_cause = world.has_doubted() || world.record.count_of(DOUBT_ENDS) > 0;
+        let has_cause = world.has_doubted() || world.record.count_of(HOLD_DOWN_ENDS) > 0;
         if !world.record.excuses(Exemption::Doubt, has_cause) {
             world.record.fail("CLOCK", "the cluster doubts the time without a cause".to_owned());
         }
-        world.record.count(DOUBT_ENDS);
+        world.record.count(HOLD_DOWN_ENDS);
         world.skip(BEYOND_DOUBT);
         sleep_ms(super::plan::CLOCK_SETTLING_MS).await;
     }

@@ -76,7 +76,7 @@ impl Case {
     /// Returns whether the first founder stores a timestamp that lies in the future.
     fn stores_a_future_time(&self) -> bool {
         let soon_ms = self.world.unix_seconds() * 1_000 + 60_000;
-        let is_ahead = |it: &NodeState| it.tables().next_redating(soon_ms, 0).is_some();
+        let is_ahead = |it: &NodeState| it.tables().next_retimestamping(soon_ms, 0).is_some();
         each_replica(&self.machines[0], |_, it| it.readable_eventually().is_some_and(is_ahead))
             .contains(&true)
     }
@@ -169,7 +169,7 @@ fn a_leader_undoes_the_future_time_of_a_record_that_another_node_has_dated() {
     run(|mut case| async move {
         create_orders(&mut case.client).await;
         case.leave_the_last_founder_ahead().await;
-        case.world.mishaps.refuse_services(LATE, 60_000);
+        case.world.failpoints.refuse_services(LATE, 60_000);
         isolate(&case.world, LATE, false);
         sleep_ms(14_000).await;
         // The table has no index, and only its first record makes background work due.

@@ -99,8 +99,8 @@ fn groups_with_majority(survivors: &[Rc<Machine>]) -> BTreeSet<GroupId> {
     for node in survivors.iter().filter_map(|it| it.node()) {
         for group in node.groups() {
             let Some(report) = node.report(group) else { continue };
-            let (voters, roster) = (report.status.voters, report.roster.unwrap_or_default());
-            let survives = |slot| roster.in_slot(slot).is_some_and(|it| ids.contains(&it.node));
+            let (voters, peer_list) = (report.status.voters, report.roster.unwrap_or_default());
+            let survives = |slot| peer_list.in_slot(slot).is_some_and(|it| ids.contains(&it.node));
             let is_kept =
                 2 * voters.iter().filter(|&it| survives(it)).count() > voters.iter().count();
             views.entry(group).or_default().push(is_kept);

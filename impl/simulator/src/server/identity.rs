@@ -46,7 +46,7 @@ pub(super) async fn check_drains(world: &Rc<World>, at: usize) {
 }
 
 /// Remembers which partitions the groups of a running node hold, apart from deleted ones.
-pub(super) fn note_holdings(machine: &Machine) {
+pub(super) fn note_range_reports(machine: &Machine) {
     let held = each_replica(machine, |group, replica| {
         let live = replica.state().tables().partitions().into_iter().filter(|it| !it.is_deleted);
         live.map(|it| (group, it.placement.source)).collect::<Vec<_>>()
@@ -64,7 +64,7 @@ pub(super) fn check_repair(world: &World, repaired: &Machine) {
     let mut others = world.nodes();
     others.retain(|it| it.number != repaired.number);
     for other in &others {
-        note_holdings(other);
+        note_range_reports(other);
     }
     let mut lost = world.retired();
     lost.retain(|it| !it.is_draining.get());

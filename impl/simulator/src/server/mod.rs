@@ -20,7 +20,7 @@
 //! | `record` | the violation, the counts, the digest and the steps of a run |
 //! | `network`, `files`, `bucket`, `machine`, `world` | TCP, file systems, the object store, clocks, and the world that contains them |
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
-//! | `nemesis`, `mishaps`, `disaster` | the faults: machine faults, failpoints in internal calls, and disasters that lose data by design |
+//! | `nemesis`, `failpoints`, `disaster` | the faults: machine faults, failpoints in internal calls, and disasters that lose data by design |
 //! | `operator`, `settings`, `resizing` | `init`, drains, recoveries, and changes of the cluster |
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `leases`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health`, `identity`, `consistency`, `cost` | the checks |
@@ -66,10 +66,10 @@ mod identity;
 mod join_cases;
 mod keys;
 
+mod failpoints;
 mod kv_history;
 mod leases;
 mod machine;
-mod mishaps;
 mod nemesis;
 mod network;
 mod operator;
@@ -314,8 +314,8 @@ async fn pass_disaster(world: &Rc<World>, workload: &Rc<Workload>, plan: &mut Pl
 }
 
 async fn run_phases(world: Rc<World>, mut plan: Plan) {
-    plan.setup.theme.event().into_iter().for_each(|it| world.record.count(it));
-    world.record.add(plan::TWO_THEMES, plan.setup.second_theme.is_some().into());
+    plan.setup.profile.event().into_iter().for_each(|it| world.record.count(it));
+    world.record.add(plan::TWO_PROFILES, plan.setup.second_profile.is_some().into());
     if let Some(regions) = plan.setup.regions {
         return regions::run_phases(&world, regions, plan).await;
     }

@@ -2,9 +2,9 @@
 //! that only one machine loses data. The faults in which several machines lose data are in
 //! `disaster`.
 
+use super::failpoints::{CUT_OFF_MS, Rates};
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
-use super::mishaps::{CUT_OFF_MS, Rates};
-use super::plan::{FOUNDERS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme};
+use super::plan::{FOUNDERS, Fault, Impairment, PlannedFault, Profile, REGION_MACHINES};
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{Lasting, World, sleep_ms};
 use super::{identity, operator, resizing, settings};
@@ -162,12 +162,12 @@ impl Strike {
                 self.delay(0).await;
                 machine.end_hang();
             }
-            Fault::Mishaps => {
+            Fault::Failpoints => {
                 let has_kv = world.setup.kv_tables > 0;
-                world.mishaps.begin(number, duration_ms, has_kv, &mut self.random);
+                world.failpoints.begin(number, duration_ms, has_kv, &mut self.random);
                 self.delay(CUT_OFF_MS).await;
             }
-            Fault::SteadyMishaps => self.keep_up_mishaps().await,
+            Fault::SteadyFailpoints => self.keep_up_failpoints().await,
             Fault::Lag => {
                 world.make_lag(&machine, duration_ms);
                 self.last().await;
@@ -328,9 +328,9 @@ impl Strike {
     /// Keeps steady failpoints active for the fault's duration. They continue for a limited time
     /// while clients are behind their plan, because those clients would otherwise finish their work
     /// without any failures.
-    async fn keep_up_mishaps(&mut self) {
+    async fn keep_up_failpoints(&mut self) {
         let (world, now_ms) = (Rc::clone(&self.world), self.world.record.now_ms());
-        let is_harsh = matches!(world.setup.theme, Theme::Errors | Theme::Regions);
+        let is_harsh = matches!(world.setup.profile, Profile::Errors | Profile::Regions);
         let rates = if is_harsh { Rates::harsh } else { Rates::mild }(&mut self.random);
         let latest_ms = now_ms + self.duration_ms * if is_harsh { 3 } else { 2 };
         self.note();
@@ -341,7 +341,7 @@ impl Strike {
             let Some(machine) = machines.get(self.random.index(machines.len().max(1))) else {
                 return;
             };
-            world.mishaps.begin_steady(STEADY_STEP_MS, rates, machine.number);
+            world.failpoints.begin_steady(STEADY_STEP_MS, rates, machine.number);
             world.objects.refuse_some(rates.objects, STEADY_STEP_MS);
             world.faults_until_ms.update(|it| it.max(world.record.now_ms() + CUT_OFF_MS));
             for node in world.nodes().iter().filter(|_| is_harsh && self.random.below(5) == 0) {

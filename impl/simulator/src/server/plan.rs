@@ -7,20 +7,20 @@
 
 mod backups;
 mod faults;
+mod profiles;
 mod regions;
-mod themes;
 
 pub(super) use backups::{AMPLE_BACKLOG_BYTES, Job};
 pub(super) use faults::{Fault, Impairment, PlannedFault};
-pub(super) use regions::{Action, REGION_MACHINES, REGION_NAMES, RegionFault, Regions, Setting};
-pub(super) use themes::{
-    CLOCK_SETTLING_MS, DISASTER_TAIL_MS, LARGEST_PADDING_BYTES, TWO_THEMES, Theme,
+pub(super) use profiles::{
+    CLOCK_SETTLING_MS, DISASTER_TAIL_MS, LARGEST_PADDING_BYTES, Profile, TWO_PROFILES,
 };
+pub(super) use regions::{Action, REGION_MACHINES, REGION_NAMES, RegionFault, Regions, Setting};
 
 use super::encryption::Keys;
 use crate::random::Random;
 use faults::{
-    plan_faults, plan_long_step, plan_mishaps, plan_old_disk, plan_resizing, plan_single_fault,
+    plan_failpoints, plan_faults, plan_long_step, plan_old_disk, plan_resizing, plan_single_fault,
 };
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ const CROWDED_ONE_IN: u64 = 8;
 const CROWDED_OPERATION_GAP_MS: u64 = 120;
 
 /// The events that may trigger a failpoint period.
-const MISHAP_TRIGGERS: [&str; 6] = [
+const FAILPOINT_TRIGGERS: [&str; 6] = [
     "request: BatchWriteItem",
     "request: DeleteTable",
     "request: TransactWriteItems",
@@ -87,10 +87,10 @@ pub(super) struct Setup {
     pub(super) seed: u64,
     /// Whether a script runs in place of a plan. A script sets the clocks itself, and judges the times.
     pub(super) is_scripted: bool,
-    pub(super) theme: Theme,
+    pub(super) profile: Profile,
     /// The fault of the second workload profile, if the run has one. It is either a wrong time or a
     /// jump of days.
-    pub(super) second_theme: Option<Fault>,
+    pub(super) second_profile: Option<Fault>,
     /// Whether a fault steps a clock.
     pub(super) has_clock_step: bool,
     pub(super) regions: Option<Regions>,
@@ -228,33 +228,33 @@ impl Plan {
         // does not expect keys.
         let is_scripted = operations == 0;
         let is_ordinary = preset == Preset::All && !is_scripted;
-        let theme = if is_ordinary { Theme::of_seed(seed) } else { Theme::Plain };
+        let profile = if is_ordinary { Profile::of_seed(seed) } else { Profile::Plain };
         if preset == Preset::Regions {
             return Self::of_regions(seed, operations);
-        } else if theme == Theme::Regions {
+        } else if profile == Profile::Regions {
             return Self::of_regions(seed, operations.div_ceil(3) * 2);
         }
         let mut random = Random::fork(seed, 0);
         let is_crowded = preset == Preset::All
-            && theme == Theme::Plain
+            && profile == Profile::Plain
             && Random::fork(seed, 7).below(CROWDED_ONE_IN) == 0;
-        let mut kinds = kinds(&mut random, preset, theme);
+        let mut kinds = kinds(&mut random, preset, profile);
         kinds.extend(is_crowded.then_some([Kind::TransactWrite; 3]).into_iter().flatten());
         let mut setup = Setup::of_seed(seed, &kinds, preset);
         setup.is_scripted = is_scripted;
-        setup.take_theme(theme);
+        setup.take_profile(profile);
         if is_crowded {
             setup.crowd();
         }
         let gap_ms = if is_crowded { CROWDED_OPERATION_GAP_MS } else { OPERATION_GAP_MS };
         let end_ms = FIRST_OPERATION_MS + u64::from(operations) * gap_ms;
-        let count = match theme {
-            Theme::Large | Theme::Wide => operations.div_ceil(5),
-            Theme::Errors => operations + operations / 2,
-            Theme::Plain | Theme::Regions | Theme::Around(_) => operations,
+        let count = match profile {
+            Profile::Large | Profile::Wide => operations.div_ceil(5),
+            Profile::Errors => operations + operations / 2,
+            Profile::Plain | Profile::Regions | Profile::Around(_) => operations,
         };
-        let mishaps = plan_mishaps(&setup, &MISHAP_TRIGGERS, end_ms);
-        if is_ordinary && !mishaps.is_empty() && setup.tables > 0 && theme != Theme::Errors {
+        let failpoints = plan_failpoints(&setup, &FAILPOINT_TRIGGERS, end_ms);
+        if is_ordinary && !failpoints.is_empty() && setup.tables > 0 && profile != Profile::Errors {
             // Add more kinds of request. Each kind has its own ways to fail, and requests with
             // several parts have the most.
             kinds.extend([
@@ -280,9 +280,9 @@ impl Plan {
         let single = plan_single_fault(&setup, &faults, end_ms);
         let mut plan = Self { setup, operations, faults };
         plan.add_backups(preset, end_ms);
-        plan.faults.extend(mishaps);
+        plan.faults.extend(failpoints);
         match single {
-            _ if theme.rewinds() || theme == Theme::Errors => {}
+            _ if profile.rewinds() || profile == Profile::Errors => {}
             Some(single) => plan.faults.push(single),
             None => plan_old_disk(&mut plan.setup, &mut plan.faults),
         }
@@ -290,11 +290,11 @@ impl Plan {
             plan.add_users(end_ms);
             plan.add_scratch_tables(end_ms);
         }
-        if !is_scripted && !plan.setup.has_theme(Fault::ClockSteps) && !theme.rewinds() {
+        if !is_scripted && !plan.setup.has_profile(Fault::ClockSteps) && !profile.rewinds() {
             plan.faults.extend(plan_long_step(&plan.setup, end_ms));
         }
-        plan.add_themes(end_ms);
-        if !is_scripted && !theme.rewinds() {
+        plan.add_profiles(end_ms);
+        if !is_scripted && !profile.rewinds() {
             let resizing = plan_resizing(&plan.setup, &plan.faults, end_ms);
             plan.faults.extend(resizing);
         }
@@ -316,7 +316,8 @@ impl Plan {
     /// Makes some clusters check signatures, and have users.
     fn add_users(&mut self, end_ms: u64) {
         let (random, setup) = (&mut Random::fork(self.setup.seed, 40), &mut self.setup);
-        let one_in = if setup.theme.rewinds() || setup.theme == Theme::Errors { 2 } else { 5 };
+        let one_in =
+            if setup.profile.rewinds() || setup.profile == Profile::Errors { 2 } else { 5 };
         if random.below(one_in) > 0 || setup.tables == 0 || setup.spares_nodes {
             return;
         }
@@ -332,12 +333,16 @@ impl Plan {
     /// Gives some runs tables that only one client uses. No request of another client then refreshes a stale cache.
     fn add_scratch_tables(&mut self, end_ms: u64) {
         let (random, setup) = (&mut Random::fork(self.setup.seed, 41), &self.setup);
-        let count = match setup.theme {
-            Theme::Errors => 2,
-            Theme::Plain if setup.has_router && setup.tables > 0 && !setup.spares_nodes => {
+        let count = match setup.profile {
+            Profile::Errors => 2,
+            Profile::Plain if setup.has_router && setup.tables > 0 && !setup.spares_nodes => {
                 random.index(2)
             }
-            Theme::Plain | Theme::Regions | Theme::Large | Theme::Wide | Theme::Around(_) => 0,
+            Profile::Plain
+            | Profile::Regions
+            | Profile::Large
+            | Profile::Wide
+            | Profile::Around(_) => 0,
         };
         self.operations.extend((0..count).map(|number| PlannedOperation {
             at_ms: random.between(FIRST_OPERATION_MS, end_ms),
@@ -382,8 +387,8 @@ impl Plan {
     #[doc(hidden)]
     #[must_use]
     pub fn summary(&self) -> String {
-        let themes = if self.setup.second_theme.is_some() { TWO_THEMES } else { "" };
-        format!("{:?} {themes}\n{}", self.setup, self.faults().join("\n"))
+        let profiles = if self.setup.second_profile.is_some() { TWO_PROFILES } else { "" };
+        format!("{:?} {profiles}\n{}", self.setup, self.faults().join("\n"))
     }
 
     /// Returns a line of text for each operation.
@@ -419,7 +424,7 @@ fn some_of<T: Copy>(random: &mut Random, all: &[T], one_in: u64) -> Vec<T> {
     chosen
 }
 
-fn kinds(random: &mut Random, preset: Preset, theme: Theme) -> Vec<Kind> {
+fn kinds(random: &mut Random, preset: Preset, profile: Profile) -> Vec<Kind> {
     use Kind::{BatchGet, BatchStatements, BatchWrite, Describe, Get, Kv, Query, ReadStream, Scan};
     use Kind::{Statement, TransactGet, TransactStatements, TransactWrite, Write};
     let writes = [Write, BatchWrite, TransactWrite, TransactWrite];
@@ -430,10 +435,10 @@ fn kinds(random: &mut Random, preset: Preset, theme: Theme) -> Vec<Kind> {
         Preset::Kv => vec![Kv],
         Preset::Regions => unreachable!("regions have operations of their own"),
         Preset::Backups => [some_of(random, &writes, 2), vec![Write, TransactWrite, Get]].concat(),
-        Preset::All if matches!(theme, Theme::Large | Theme::Wide) => {
+        Preset::All if matches!(profile, Profile::Large | Profile::Wide) => {
             [&writes[..], &some_of(random, &reads, 2), &some_of(random, &statements, 3)].concat()
         }
-        Preset::All if theme == Theme::Errors => {
+        Preset::All if profile == Profile::Errors => {
             [&writes[..], &statements, &reads, &[Write, BatchGet, Describe, Describe, Kv]].concat()
         }
         Preset::All if random.below(8) == 0 => vec![Kv],
@@ -470,7 +475,7 @@ fn plan_operations(
 fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedOperation> {
     use Change::{Capacity, EnableExpiry, Recreate, ToggleIndex, ToggleStream};
     let all = [Recreate, Recreate, ToggleIndex, ToggleIndex, ToggleStream, EnableExpiry, Capacity];
-    let changes = if setup.theme == Theme::Errors {
+    let changes = if setup.profile == Profile::Errors {
         all.to_vec()
     } else if random.below(3) == 0 || setup.spares_nodes {
         vec![Recreate]
@@ -487,7 +492,7 @@ fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedO
         PlannedOperation { at_ms, client: CLIENTS + table, kind, seed: random.draw() }
     };
     let counts: &[usize] =
-        if setup.is_crowded || setup.theme == Theme::Errors { &[3, 5] } else { &[0, 3, 5, 8] };
+        if setup.is_crowded || setup.profile == Profile::Errors { &[3, 5] } else { &[0, 3, 5, 8] };
     (0..Random::fork(setup.seed, 3).pick(counts)).map(plan).collect()
 }
 
@@ -587,8 +592,8 @@ impl Setup {
         Self {
             seed,
             is_scripted: false,
-            theme: Theme::Plain,
-            second_theme: None,
+            profile: Profile::Plain,
+            second_profile: None,
             has_clock_step: false,
             regions: None,
             is_initialized: false,

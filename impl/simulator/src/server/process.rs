@@ -6,12 +6,12 @@
 use super::files::FileSystem;
 use super::machine::{Ending, Machine, Order};
 use super::world::{World, sleep_ms};
-use super::{identity, leases, mishaps};
+use super::{failpoints, identity, leases};
 use ringleader::simulated::{Command, Failure, substitute_buckets};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::{
-    self, Call, Files, Hint, Limit, Mishap, SimulatedListener, SimulatedStream, System, Work,
+    self, Call, Failpoint, Files, Hint, Limit, SimulatedListener, SimulatedStream, System, Work,
 };
 use ringleader_storage::disk::Volume;
 use ringleader_wire::packet::Packet;
@@ -142,7 +142,7 @@ pub(super) async fn run(
     }
     machine.exits.update(|it| it + 1);
     world.count_store(machine);
-    identity::note_holdings(machine);
+    identity::note_range_reports(machine);
     drop(tasks);
     disk.restart();
     result
@@ -241,15 +241,15 @@ impl System for Process {
             && self.machine.random.borrow_mut().below(OVERLOAD_ONE_IN) == 0
     }
 
-    fn mishap(&self, call: Call) -> Option<Mishap> {
-        self.world.mishaps.of_call((self.world.setup.first_machine, self.machine.number), call)
+    fn failpoint(&self, call: Call) -> Option<Failpoint> {
+        self.world.failpoints.of_call((self.world.setup.first_machine, self.machine.number), call)
     }
 
     fn loses(&self, hint: Hint) -> bool {
         if hint == Hint::Commit {
             return Instant::now() < self.machine.lags_until.get();
         }
-        self.world.mishaps.loses(self.machine.number, hint)
+        self.world.failpoints.loses(self.machine.number, hint)
     }
 
     /// Usually returns the replica that a fault makes lag the most, if there is one. Sometimes
@@ -266,7 +266,7 @@ impl System for Process {
         if self.machine.random.borrow_mut().below(3) == 0 {
             return None;
         }
-        self.world.record.count(mishaps::EVENTS[10]);
+        self.world.record.count(failpoints::EVENTS[10]);
         Some(node)
     }
 

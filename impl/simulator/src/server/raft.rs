@@ -335,7 +335,7 @@ impl Raft {
                     continue;
                 };
                 let raft = replica.group();
-                let member = host.roster(group).and_then(|it| it.in_slot(raft.id()));
+                let member = host.peer_list(group).and_then(|it| it.in_slot(raft.id()));
                 if promises.peer != PeerId::new(raft.id(), member.map_or(0, |it| it.serial)) {
                     continue;
                 }

@@ -2,7 +2,7 @@
 //! it has silently lost coverage.
 
 use super::history::FRESHNESS_EVENTS;
-use super::plan::{Fault, TWO_THEMES, Theme};
+use super::plan::{Fault, Profile, TWO_PROFILES};
 use super::record::LOGGED;
 use super::workload::{ACCESS_EVENTS, DELETED_ITEM_EVENT, DESCRIPTIONS, REQUESTS};
 
@@ -100,9 +100,9 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
     let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
     requests
         .chain(Fault::all().map(|it| it.1))
-        .chain(Theme::EVENTS)
-        .chain([TWO_THEMES, super::settings::EVENT])
-        .chain(super::mishaps::EVENTS)
+        .chain(Profile::EVENTS)
+        .chain([TWO_PROFILES, super::settings::EVENT])
+        .chain(super::failpoints::EVENTS)
         .chain(LOGGED)
         .chain(super::consistency::EVENTS)
         .chain(OTHERS.iter().copied())

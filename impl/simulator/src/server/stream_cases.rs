@@ -61,7 +61,7 @@ fn only_a_reader_with_a_checkpoint_gets_records_whose_removal_is_overdue() {
         let oldest = case.first_record(json!({ "ShardIteratorType": "TRIM_HORIZON" })).await;
         case.pass(Duration::from_hours(12)).await;
         case.put("small", 2..4).await;
-        case.world.mishaps.refuse_writes(60_000);
+        case.world.failpoints.refuse_writes(60_000);
         case.pass(Duration::from_hours(12)).await;
         case.assert_readers_begin_with(Some("0")).await;
         case.pass(Duration::from_mins(2)).await;
@@ -92,7 +92,7 @@ fn no_reader_skips_records_by_a_doubted_time() {
 #[test]
 fn no_reader_skips_records_by_a_time_from_which_the_clocks_have_stepped_back() {
     let script = |mut case: Case| async move {
-        case.world.mishaps.refuse_writes(60_000);
+        case.world.failpoints.refuse_writes(60_000);
         case.pass(Duration::from_hours(25)).await;
         case.assert_readers_begin_with(None).await;
         case.set_clocks(0..FOUNDERS, -25 * HOUR_MS);

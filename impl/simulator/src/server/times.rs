@@ -17,7 +17,7 @@ const ERROR_MS: u64 = 4 * READING_ERROR_MS.unsigned_abs();
 
 /// The time after the last fault within which data that was timestamped under an accepted clock
 /// step gets the right time again.
-const REDATING_MS: u64 = 10_000;
+const RETIMESTAMPING_MS: u64 = 10_000;
 
 const STREAM_RETENTION_MS: u64 = 86_400_000;
 
@@ -26,7 +26,7 @@ const STREAM_RETENTION_MS: u64 = 86_400_000;
 pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
 
 /// The event at which the simulation skips enough days to end any hold-down period.
-pub(super) const DOUBT_ENDS: &str = "operator: a wait for the end of a doubt";
+pub(super) const HOLD_DOWN_ENDS: &str = "operator: a wait for the end of a doubt";
 
 /// The history of the clock faults in a run. All times are virtual.
 #[derive(Default)]
@@ -99,7 +99,7 @@ impl World {
     /// Returns whether any data may still have had a wrong timestamp at or after the virtual time
     /// `from_ms`.
     pub(super) fn was_misdated_since(&self, from_ms: u64) -> bool {
-        self.wrong_time().is_some_and(|it| from_ms < it.end.max(self.calm_ms() + REDATING_MS))
+        self.wrong_time().is_some_and(|it| from_ms < it.end.max(self.calm_ms() + RETIMESTAMPING_MS))
     }
 
     /// Returns whether the cluster may be in a hold-down period, in which nothing expires because
@@ -109,7 +109,7 @@ impl World {
             |skip_ms| self.times.starts.borrow().iter().any(|at| at + CLOCK_SETTLING_MS > skip_ms);
         let has_cause = self.wrong_time().is_some()
             || self.times.first_skip_ms.get().is_some_and(is_started_after);
-        has_cause && self.record.count_of(JUMPED.1) > 0 && self.record.count_of(DOUBT_ENDS) == 0
+        has_cause && self.record.count_of(JUMPED.1) > 0 && self.record.count_of(HOLD_DOWN_ENDS) == 0
     }
 
     /// Returns what the slowest and the fastest clock would show if no fault had stepped them, in

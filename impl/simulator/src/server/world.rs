@@ -1,8 +1,8 @@
 //! The state that all tasks of a run share.
 
 use super::bucket::ObjectStore;
+use super::failpoints::Failpoints;
 use super::machine::{FIRST_SECOND, Machine, Role};
-use super::mishaps::Mishaps;
 use super::network::Network;
 use super::plan::{FOUNDERS, Setup};
 use super::raft::Raft;
@@ -42,7 +42,7 @@ pub(super) struct World {
     /// The time that has passed while all machines were suspended, and the moment at which that last happened.
     pub(super) skipped: Cell<(u64, u64)>,
     pub(super) times: Times,
-    pub(super) mishaps: Rc<Mishaps>,
+    pub(super) failpoints: Rc<Failpoints>,
     /// A counter of the active clients. Each client of items holds a clone of this `Rc` while it
     /// has operations left.
     pub(super) at_work: Rc<()>,
@@ -87,8 +87,8 @@ impl World {
     pub(super) fn new(setup: Setup, record: Rc<Record>) -> Rc<Self> {
         let network =
             Network::new(Rc::clone(&record), Random::fork(setup.seed, 4), setup.network_ms);
-        let mishaps = Rc::new(Mishaps::new(Rc::clone(&record), Random::fork(setup.seed, 71)));
-        Self::on_network(setup, record, (network, mishaps))
+        let failpoints = Rc::new(Failpoints::new(Rc::clone(&record), Random::fork(setup.seed, 71)));
+        Self::on_network(setup, record, (network, failpoints))
     }
 
     /// Adds a cluster on the same network.
@@ -96,7 +96,7 @@ impl World {
         let mut setup = self.setup.clone();
         setup.first_machine = first_machine;
         setup.fragile = first_machine + setup.fragile % FOUNDERS;
-        let shared = (Rc::clone(&self.network), Rc::clone(&self.mishaps));
+        let shared = (Rc::clone(&self.network), Rc::clone(&self.failpoints));
         let region = Self::on_network(setup, Rc::clone(&self.record), shared);
         self.regions.borrow_mut().push(Rc::clone(&region));
         region
@@ -105,7 +105,7 @@ impl World {
     fn on_network(
         setup: Setup,
         record: Rc<Record>,
-        (network, mishaps): (Rc<Network>, Rc<Mishaps>),
+        (network, failpoints): (Rc<Network>, Rc<Failpoints>),
     ) -> Rc<Self> {
         let objects =
             ObjectStore::new(Rc::clone(&record), Random::fork(setup.seed, 10), setup.network_ms);
@@ -113,7 +113,7 @@ impl World {
         let raft = RefCell::new(Raft::new(Rc::clone(&record)));
         let (machines, moments, losses, delayed_until_ms, drains) = Default::default();
         Rc::new(Self {
-            mishaps,
+            failpoints,
             at_work: Rc::default(),
             skipped: Cell::default(),
             times: Times::default(),

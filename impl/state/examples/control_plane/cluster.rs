@@ -2,7 +2,7 @@
 //! numbers. Time passes in rounds. A membership change takes one round, and a copy takes [`COPY_TIME`].
 
 use ringleader_core::control::{
-    Agent, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, Orders, Planner, Policy,
+    Agent, Cut, Extent, GroupRecord, LeaderReport, NodeInfo, Orders, Planner, Policy, RangeReport,
     ReplicaReport, State, Step, Task,
 };
 use ringleader_core::group::{Change, Membership};
@@ -69,7 +69,7 @@ impl Group {
         report.committed_members = Some(LogIndex(self.index));
         report.leader = (node == self.leader).then(|| {
             let mut leader = LeaderReport::new(Term(self.term), self.members);
-            let mut holding = Holding::new(Extent::new(TABLE, None, self.descriptor), 0, 0);
+            let mut holding = RangeReport::new(Extent::new(TABLE, None, self.descriptor), 0, 0);
             let (first, last) = (self.descriptor.range.first().0, self.descriptor.range.last().0);
             let at = Token(first + (last - first) / self.shares * (self.shares / 2));
             holding.cut = (self.is_ripe && self.shares > 1).then_some(Cut::After(at));

@@ -134,7 +134,7 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
         };
         let transact = Operation::Transact { write, fingerprint: now_unix_ms.into(), now_unix_ms };
         let mut command = Command::new(transact, now_unix_ms);
-        command.doubted_gap_ms = gap_ms;
+        command.held_gap_ms = gap_ms;
         let earlier = codec::encode_command(command.clone(), FeatureLevel::SIXTH).unwrap();
         assert_eq!(earlier.as_bytes()[0], VERSION_3_TAG);
         let (head, answer) = apply(command, FeatureLevel::SEVENTH);

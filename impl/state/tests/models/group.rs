@@ -116,7 +116,7 @@ fn evaluate(
             Reply::None
         }
     };
-    (reply, tables.take_fork().map(|(birth, engine)| (birth.group, engine)))
+    (reply, tables.take_fork().map(|(initial_config, engine)| (initial_config.group, engine)))
 }
 
 impl Groups {

@@ -2,7 +2,7 @@
 
 use crate::group::Request;
 use crate::program::Program;
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Epoch};
@@ -81,8 +81,8 @@ pub(crate) fn number_in(item: Option<&PackedItem>) -> u8 {
     }
 }
 
-pub(crate) fn birth(group: u64) -> Birth {
-    Birth::new(GroupId(group), peers(), peers().membership())
+pub(crate) fn initial_config(group: u64) -> InitialConfig {
+    InitialConfig::new(GroupId(group), peers(), peers().membership())
 }
 
 pub(crate) fn create(table: &Schema) -> Program {
@@ -95,7 +95,10 @@ pub(crate) fn delete(table: &Schema) -> Program {
 }
 
 pub(crate) fn detach(source: Source, child: u64) -> Program {
-    Program::Send(HOME, command(partition::Operation::Detach { source, birth: birth(child) }))
+    Program::Send(
+        HOME,
+        command(partition::Operation::Detach { source, birth: initial_config(child) }),
+    )
 }
 
 /// Returns a program that splits the partition `parent`, whose range has already been split
@@ -106,7 +109,8 @@ pub(crate) fn split(
     after: Token,
     child: u64,
 ) -> Program {
-    let (epoch, birth) = (Epoch(Descriptor::WHOLE.epoch.0 + splits), birth(child));
-    let operation = partition::Operation::Split { source, epoch, after, birth };
+    let (epoch, initial_config) =
+        (Epoch(Descriptor::WHOLE.epoch.0 + splits), initial_config(child));
+    let operation = partition::Operation::Split { source, epoch, after, birth: initial_config };
     Program::Send(GroupId(parent), command(operation))
 }

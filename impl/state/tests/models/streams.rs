@@ -60,8 +60,8 @@ impl Served {
         let (mut home, mut table) = (open(Forking::default()), schema::table("orders", TABLE.0));
         table.options.stream = Some(Stream::new(StreamView::NewImage));
         execute(&mut home, Operation::CreateTable(Box::new((table.description, table.options))), 0);
-        let (source, birth) = (Source::table(TABLE), schema::birth(128));
-        execute(&mut home, partition::Operation::Detach { source, birth }, 0);
+        let (source, initial_config) = (Source::table(TABLE), schema::initial_config(128));
+        execute(&mut home, partition::Operation::Detach { source, birth: initial_config }, 0);
         let partitions = [(Token(0), open(home.take_fork().unwrap().1))].into();
         Self { partitions, written: [0; 3], positions: BTreeMap::new(), seen: [0; 3] }
     }
@@ -84,10 +84,11 @@ impl Implementation<Streams> for Served {
             }
             Action::Split { after, clock } => {
                 let (after, source) = (TOKENS[usize::from(after)], Source::table(TABLE));
-                let birth = schema::birth(128 + self.partitions.len() as u64);
+                let initial_config = schema::initial_config(128 + self.partitions.len() as u64);
                 let parent = self.owner(after);
                 let epoch = parent.partitions()[0].placement.owned.unwrap().epoch;
-                let split = partition::Operation::Split { source, epoch, after, birth };
+                let split =
+                    partition::Operation::Split { source, epoch, after, birth: initial_config };
                 let answer = execute(parent, split, clock);
                 let (_, child) = parent.take_fork().ok_or_else(|| format!("{answer:?}"))?;
                 self.partitions.insert(Token(after.0 + 1), open(child));

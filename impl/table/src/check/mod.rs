@@ -5,17 +5,17 @@
 //! | `records` | the engine's records, by which replicas are compared |
 //! | `sides` | items and index entries, by which indexes and regions are compared |
 //! | `mend` | repairing an index by feeding items to it again |
-//! | `redate` | correcting timestamps that came from a wrong clock |
+//! | `retimestamp` | correcting timestamps that came from a wrong clock |
 //!
 //! This module is not part of the stable interface.
 
 mod mend;
 mod records;
-mod redate;
+mod retimestamp;
 mod sides;
 
 pub use crate::request::check::*;
-pub use redate::AHEAD_MAX_MS;
+pub use retimestamp::AHEAD_MAX_MS;
 
 use crate::request::partition::Source;
 use crate::state::{Stop, Tables, WriteBatch};
@@ -62,9 +62,9 @@ impl<E: Engine> Tables<E> {
             Operation::Refeed(subject, items) => self.refeed(batch, subject, items)?,
             Operation::SkipSequences(first) => self.skip_sequences(batch, *first),
             Operation::RedateRecords(table, from) => {
-                return self.redate_records(batch, *table, *from);
+                return self.retimestamp_records(batch, *table, *from);
             }
-            Operation::Redate => self.redate(batch)?,
+            Operation::Redate => self.retimestamp(batch)?,
         }
         Ok(Answer::Done)
     }

@@ -10,7 +10,7 @@ use crate::state::ownership::Partitioning;
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::Fork;
 use crate::state::{Stop, Table, TableError, Tables, WriteBatch, layout};
-use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::partition_map::Epoch;
 use ringleader_core::keyspace::range::{KeyRange, Token};
@@ -60,7 +60,7 @@ impl<E: Engine> Tables<E> {
         self.last_child
     }
 
-    pub(crate) fn check_initial_config(&self, config: &Birth) -> Result<(), ForkRefusal> {
+    pub(crate) fn check_initial_config(&self, config: &InitialConfig) -> Result<(), ForkRefusal> {
         if !self.members.is_some_and(|members| config.is_allowed_under(members)) {
             return Err(ForkRefusal::MembersChanged);
         }
@@ -87,7 +87,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         source: &Source,
-        config: &Birth,
+        config: &InitialConfig,
     ) -> Result<Answer, ForkRefusal> {
         let table = self.forkable(source)?;
         let partitioning = self.partitionings.get(&table.id);
@@ -125,7 +125,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         source: &Source,
         (epoch, after): (Epoch, Token),
-        config: &Birth,
+        config: &InitialConfig,
     ) -> Result<Answer, ForkRefusal> {
         let table = self.forkable(source)?;
         let stale = || ForkRefusal::Stale(Box::new(self.placement(source)));
@@ -160,7 +160,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: &Table,
         source: &Source,
-        config: &Birth,
+        config: &InitialConfig,
         (kept, given): (Option<Descriptor>, Descriptor),
     ) -> (Fork, Placement) {
         let name = &table.definition.name;

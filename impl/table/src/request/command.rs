@@ -39,7 +39,7 @@ pub struct Command {
     /// How far the time has jumped ahead, if that jump is still in its hold-down period. No request
     /// token expires because of the jump.
     #[doc(hidden)]
-    pub doubted_gap_ms: u64,
+    pub held_gap_ms: u64,
     pub(crate) version: Version,
     /// Whether the answer leaves out the table's options, because the entry held version 1's `UpdateTable`.
     pub(crate) omits_options: bool,
@@ -54,7 +54,7 @@ impl Command {
             index_lag_ms: 0,
             session: None,
             operation: operation.into(),
-            doubted_gap_ms: 0,
+            held_gap_ms: 0,
             version: Version::V3,
             omits_options: false,
         }

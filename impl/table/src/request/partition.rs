@@ -1,6 +1,6 @@
 //! The commands, reads and records of tables that span groups. [`crate::partition`] exports them.
 
-use ringleader_core::host::{Birth, GroupId, NodeId};
+use ringleader_core::host::{GroupId, InitialConfig, NodeId};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::partition_map::Epoch;
 use ringleader_core::keyspace::range::Token;
@@ -131,7 +131,7 @@ pub enum Operation {
         /// The table or index.
         source: Source,
         /// The initial configuration of the new group.
-        birth: Birth,
+        birth: InitialConfig,
     },
     /// To a partition: hand the tokens above `after` to a new group.
     Split {
@@ -142,13 +142,13 @@ pub enum Operation {
         /// The last token that the partition keeps.
         after: Token,
         /// The initial configuration of the new group.
-        birth: Birth,
+        birth: InitialConfig,
     },
     /// Create an empty group, unless an earlier entry has created it. The control group is created
     /// this way.
     CreateGroup {
         /// The initial configuration of the new group.
-        birth: Birth,
+        birth: InitialConfig,
     },
     /// To a partition: adopt this schema, unless the partition has a newer one. The answer lists
     /// the partition's children.

@@ -53,7 +53,7 @@ use self::sessions::Sessions;
 use self::tasks::{Task, Turns};
 use ringleader_core::group::Membership;
 use ringleader_core::history::Creations;
-use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::ids::LogIndex;
 use ringleader_item::{Refusal, TableDescription, TableId, TableName};
 use ringleader_storage::engine::Engine;
@@ -98,7 +98,7 @@ pub struct Tables<E> {
     /// False once the engine has declined a fork.
     pub(crate) can_fork: bool,
     /// The group that the last entry created.
-    pub(crate) forked: Option<(Birth, E)>,
+    pub(crate) forked: Option<(InitialConfig, E)>,
     pub(crate) last_child: Option<GroupId>,
     /// See [`Tables::take_due`].
     pub(crate) due_unix_ms: Option<u64>,

@@ -11,7 +11,7 @@ use super::tasks::{Task, Work};
 use super::{Table, layout};
 use crate::request::Session;
 use ringleader_core::history::Creations;
-use ringleader_core::host::Birth;
+use ringleader_core::host::InitialConfig;
 use ringleader_item::{PackedItem, Semantics, TableId, TableName};
 use ringleader_storage::engine::Change;
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ pub(crate) struct Context {
     /// The time of the proposal. Version 1 has none.
     pub(crate) now_unix_ms: u64,
     pub(crate) index_lag_ms: u32,
-    /// See [`crate::request::Command::doubted_gap_ms`].
-    pub(crate) doubted_gap_ms: u64,
+    /// See [`crate::request::Command::held_gap_ms`].
+    pub(crate) held_gap_ms: u64,
 }
 
 /// The changes of one log entry.
@@ -192,7 +192,7 @@ impl WriteBatch {
 /// The new group that a log entry creates.
 #[derive(Debug)]
 pub(crate) struct Fork {
-    pub(crate) config: Birth,
+    pub(crate) config: InitialConfig,
     /// The half-open ranges of engine keys that the new group takes over.
     pub(crate) moved: Vec<(Vec<u8>, Vec<u8>)>,
     /// The records that the new group starts with.
@@ -200,7 +200,7 @@ pub(crate) struct Fork {
 }
 
 impl Fork {
-    pub(crate) fn new(config: &Birth, parent: &mut WriteBatch) -> Self {
+    pub(crate) fn new(config: &InitialConfig, parent: &mut WriteBatch) -> Self {
         parent.put(layout::last_child(), config.group.0.to_be_bytes().to_vec());
         Self { config: config.clone(), moved: Vec::new(), initial: WriteBatch::new(parent.context) }
     }

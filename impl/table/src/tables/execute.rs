@@ -27,14 +27,14 @@ impl<E: Engine> Tables<E> {
         if index.0 <= self.engine.applied() {
             return Ok(Answer::Repeated);
         }
-        let Command { now_unix_ms, index_lag_ms, doubted_gap_ms, version, .. } = *command;
+        let Command { now_unix_ms, index_lag_ms, held_gap_ms, version, .. } = *command;
         let semantics = if version == Version::V1 { Semantics::V1 } else { Semantics::V2 };
         let mut batch = WriteBatch::new(Context {
             log_index: index.0,
             semantics,
             now_unix_ms,
             index_lag_ms,
-            doubted_gap_ms,
+            held_gap_ms,
         });
         let before = self.engine.effort();
         let answer = self.engine.gathering(true, || {

@@ -15,7 +15,7 @@ pub use crate::state::{TableError, Tables};
 
 use crate::state::Loading;
 use ringleader_core::group::Membership;
-use ringleader_core::host::Birth;
+use ringleader_core::host::InitialConfig;
 use ringleader_core::ids::LogIndex;
 use ringleader_storage::engine::{Engine, StageError};
 
@@ -42,7 +42,7 @@ impl<E: Engine> Tables<E> {
     }
 
     /// The initial configuration of the group that the last entry created, and the engine that holds its state.
-    pub fn take_fork(&mut self) -> Option<(Birth, E)> {
+    pub fn take_fork(&mut self) -> Option<(InitialConfig, E)> {
         self.forked.take()
     }
 

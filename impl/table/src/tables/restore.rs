@@ -9,7 +9,7 @@ use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::{Context, Fork, set_table};
 use crate::state::{Table, TableError, Tables, WriteBatch, layout, locks};
 use ringleader_core::history::Creations;
-use ringleader_core::host::Birth;
+use ringleader_core::host::InitialConfig;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::keyspace::range::KeyRange;
 use ringleader_core::keyspace::{Descriptor, Epoch};
@@ -38,7 +38,7 @@ pub enum Restore {
     /// following changes need feature level 8.
     SetAside(TableId, TableName),
     /// A group hands its items of a range to a new group, which [`Restore::Own`] later makes a partition.
-    Rescue(Source, KeyRange, Birth),
+    Rescue(Source, KeyRange, InitialConfig),
     /// A home group records the creations of the tables that it has defined again.
     RecordCreations,
 }
@@ -119,7 +119,7 @@ impl<E: Engine> Tables<E> {
             semantics: Semantics::V2,
             now_unix_ms,
             index_lag_ms: 0,
-            doubted_gap_ms: 0,
+            held_gap_ms: 0,
         };
         let batch = &mut WriteBatch::new(context);
         match change {
@@ -150,7 +150,9 @@ impl<E: Engine> Tables<E> {
                 self.set_aside(batch, id, name)?;
                 return self.store(batch).map(drop);
             }
-            Restore::Rescue(source, range, birth) => self.rescue(batch, &source, range, &birth),
+            Restore::Rescue(source, range, initial_config) => {
+                self.rescue(batch, &source, range, &initial_config)
+            }
             Restore::RecordCreations => {
                 let tables = self.descriptions().filter_map(|it| self.by_id(it.id));
                 self.record_creations(batch, tables.filter_map(|it| it.options.generation));
@@ -196,13 +198,19 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    fn rescue(&self, batch: &mut WriteBatch, source: &Source, range: KeyRange, birth: &Birth) {
+    fn rescue(
+        &self,
+        batch: &mut WriteBatch,
+        source: &Source,
+        range: KeyRange,
+        initial_config: &InitialConfig,
+    ) {
         let Some(table) = self.by_id(source.table) else { return };
         let owns_range = self.owns(source, range.first()) && self.owns(source, range.last());
-        if !owns_range || self.check_initial_config(birth).is_err() {
+        if !owns_range || self.check_initial_config(initial_config).is_err() {
             return;
         }
-        let (mut fork, locks) = (Fork::new(birth, batch), locks::prefixes(table.id));
+        let (mut fork, locks) = (Fork::new(initial_config, batch), locks::prefixes(table.id));
         let prefixes = layout::by_token(table, source).into_iter().filter(|it| !locks.contains(it));
         fork.moved.extend(prefixes.map(|prefix| layout::token_range(&prefix, range)));
         // The counts tell `become_partition` that the group is not empty.

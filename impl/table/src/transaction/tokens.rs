@@ -16,19 +16,19 @@ const FORGOTTEN_TOKENS_MAX: usize = 8;
 #[derive(Clone, Copy)]
 pub(crate) struct TokenTime {
     now_unix_ms: u64,
-    doubted_gap_ms: u64,
+    held_gap_ms: u64,
 }
 
 impl TokenTime {
     pub(crate) fn new(batch: &WriteBatch, now_unix_ms: u64) -> Self {
-        Self { now_unix_ms, doubted_gap_ms: batch.context.doubted_gap_ms }
+        Self { now_unix_ms, held_gap_ms: batch.context.held_gap_ms }
     }
 
     /// Returns whether a token that was stored at `token_ms` is still valid. A clock jump in its
     /// hold-down period does not count toward the age of an earlier token, because the client may
     /// have sent that token only seconds ago.
     pub(crate) fn keeps(self, token_ms: u64) -> bool {
-        let without_gap = self.now_unix_ms.saturating_sub(self.doubted_gap_ms);
+        let without_gap = self.now_unix_ms.saturating_sub(self.held_gap_ms);
         token_ms.saturating_add(TOKEN_LIFETIME_MS) > self.now_unix_ms
             || token_ms.abs_diff(without_gap) < TOKEN_LIFETIME_MS
     }

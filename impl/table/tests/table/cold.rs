@@ -4,7 +4,7 @@
 
 mod node;
 
-use crate::partitions::groups::{HOME, birth};
+use crate::partitions::groups::{HOME, initial_config};
 use crate::shop::{attribute, global, index, name, number, query, scan};
 use node::{Cold, NOW_MS};
 use ringleader_core::global::{MemberId, Stamp, State};
@@ -468,11 +468,12 @@ fn partitions(shape: &Shape) -> Cold {
         limit: 1_000,
     }));
     cold.run(Operation::Changes(changes::Operation::Trim));
-    cold.run(CreateGroup { birth: birth(GroupId(140)) }.into());
-    cold.run(Detach { source: Source::table(ID), birth: birth(own) }.into());
+    cold.run(CreateGroup { birth: initial_config(GroupId(140)) }.into());
+    cold.run(Detach { source: Source::table(ID), birth: initial_config(own) }.into());
     cold.run(change_indexes(IndexUpdate::Create(global("added", "day", IndexProjection::All))));
     cold.run(
-        Detach { source: Source::new(ID, Some(index("added"))), birth: birth(of_index) }.into(),
+        Detach { source: Source::new(ID, Some(index("added"))), birth: initial_config(of_index) }
+            .into(),
     );
     let Found::Partition(partition::Found::Unconfirmed(changes)) =
         cold.read(&partition::Read::Unconfirmed(None).into())
@@ -503,8 +504,13 @@ fn partitions(shape: &Shape) -> Cold {
     let epoch = cold.groups.info(own).placement.owned.unwrap().epoch;
     cold.run_in(
         own,
-        Split { source: Source::table(ID), epoch, after: Token(u128::MAX - 1), birth: birth(half) }
-            .into(),
+        Split {
+            source: Source::table(ID),
+            epoch,
+            after: Token(u128::MAX - 1),
+            birth: initial_config(half),
+        }
+        .into(),
         0,
     );
     let log = cold.read_in(own, &Read::Changes(changes::Read::Log { table: ID, token: Token(0) }));

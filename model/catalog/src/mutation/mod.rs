@@ -4,17 +4,19 @@
 //! file, its replacement, and the check that must kill it: a model's property, the simulator or a
 //! test. Production sources contain no mutant code.
 //!
-//! Mutants are built in a copy of the workspace, the [`Workshop`]. Nearly all of them share one build, in which the
+//! Mutants are built in a copy of the workspace, the [`ScratchWorkspace`]. Nearly all of them share one build, in which the
 //! environment variable [`SWITCH`] selects a mutant at run time.
 
 mod schemata;
+mod scratch_workspace;
 mod switched;
-mod workshop;
 
 pub use schemata::SWITCH;
+pub use scratch_workspace::ScratchWorkspace;
+#[doc(hidden)]
+pub use scratch_workspace::ScratchWorkspace as Workshop;
 #[doc(hidden)]
 pub use switched::SwitchedBuild;
-pub use workshop::Workshop;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;

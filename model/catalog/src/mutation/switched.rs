@@ -1,7 +1,7 @@
 //! A single build that contains all mutants. Each run selects one mutant by name.
 
 use super::schemata::{Branch, SWITCH};
-use super::workshop::{Changes, Workshop};
+use super::scratch_workspace::{Changes, ScratchWorkspace};
 use super::{Mutant, Test};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -25,7 +25,7 @@ const WITHOUT_CORE_ASSERTIONS: [&str; 2] = [
 /// into the source while it is being tried.
 #[non_exhaustive]
 pub struct SwitchedBuild {
-    workshop: Workshop,
+    scratch_workspace: ScratchWorkspace,
     /// The mutants to put behind the switch. A mutant that fails to compile there is removed from
     /// this list.
     mutants: Vec<Mutant>,
@@ -50,18 +50,19 @@ impl SwitchedBuild {
     ///
     /// If a file cannot be read or written.
     pub fn open(root: &Path, mutants: Vec<Mutant>) -> Result<Self> {
-        Self::in_workshop(Workshop::of(root), mutants, Stdio::inherit)
+        Self::in_scratch_workspace(ScratchWorkspace::of(root), mutants, Stdio::inherit)
     }
 
-    fn in_workshop(
-        workshop: Workshop,
+    fn in_scratch_workspace(
+        scratch_workspace: ScratchWorkspace,
         mutants: Vec<Mutant>,
         progress: fn() -> Stdio,
     ) -> Result<Self> {
-        let lock = lock(&workshop.directory);
-        let lock = lock.with_context(|| format!("cannot lock {}", workshop.directory.display()))?;
+        let lock = lock(&scratch_workspace.directory);
+        let lock =
+            lock.with_context(|| format!("cannot lock {}", scratch_workspace.directory.display()))?;
         let mut build = Self {
-            workshop,
+            scratch_workspace,
             mutants,
             switched: BTreeSet::new(),
             patched: None,
@@ -94,7 +95,7 @@ impl SwitchedBuild {
             _ => (&[][..], "debug"),
         };
         self.build(&[&["build", "--workspace", "--bin", name], settings].concat(), mutant)?;
-        let mut command = Command::new(self.workshop.program_of(profile, name));
+        let mut command = Command::new(self.scratch_workspace.program_of(profile, name));
         command.env(SWITCH, label(mutant));
         Ok(command)
     }
@@ -103,10 +104,11 @@ impl SwitchedBuild {
     #[cfg_attr(test, expect(dead_code, reason = "unit tests leave the command line out"))]
     pub(crate) fn retired_simulation(&mut self, mutant: Option<&Mutant>) -> Result<Command> {
         self.build(
-            &[&["build", "--bin", "simulate"], &super::workshop::RETIRED_SIMULATION[..]].concat(),
+            &[&["build", "--bin", "simulate"], &super::scratch_workspace::RETIRED_SIMULATION[..]]
+                .concat(),
             mutant,
         )?;
-        let mut command = Command::new(self.workshop.program("simulate"));
+        let mut command = Command::new(self.scratch_workspace.program("simulate"));
         command.env(SWITCH, label(mutant));
         Ok(command)
     }
@@ -119,7 +121,7 @@ impl SwitchedBuild {
     /// If the mutant does not apply, the program does not build, or a file cannot be written.
     pub fn keep_program(&mut self, name: &str, mutant: &Mutant) -> Result<PathBuf> {
         let program = PathBuf::from(self.program(name, Some(mutant))?.get_program());
-        let directory = self.workshop.directory.join("programs").join(&mutant.name);
+        let directory = self.scratch_workspace.directory.join("programs").join(&mutant.name);
         let kept = keep(&program, &directory, &mutant.name);
         kept.with_context(|| format!("cannot write to {}", directory.display()))
     }
@@ -131,7 +133,7 @@ impl SwitchedBuild {
     /// If the mutant does not apply, the test does not build, or there is no such test.
     pub fn passes(&mut self, test: &Test, mutant: Option<&Mutant>) -> Result<bool> {
         self.build(&[&test.cargo_arguments()[..], &["--no-run"]].concat(), mutant)?;
-        self.workshop.run_test(test, label(mutant))
+        self.scratch_workspace.run_test(test, label(mutant))
     }
 
     /// Runs cargo on a copy that holds this mutant. If the compiler rejects the branch of any mutant, removes that
@@ -147,7 +149,7 @@ impl SwitchedBuild {
             if self.built.contains(&line) {
                 return Ok(());
             }
-            let mut cargo = self.workshop.cargo(arguments);
+            let mut cargo = self.scratch_workspace.cargo(arguments);
             let output = cargo.arg("--message-format=json").stderr((self.progress)()).output();
             let output = output.context("cannot start cargo")?;
             if output.status.success() {
@@ -163,7 +165,7 @@ impl SwitchedBuild {
             ensure!(
                 has_lost_a_branch,
                 "cargo {line} fails in {}\n{text}",
-                self.workshop.copy().display()
+                self.scratch_workspace.copy().display()
             );
             for name in &rejected {
                 eprintln!(
@@ -178,11 +180,11 @@ impl SwitchedBuild {
     /// Writes the workspace copy with all mutants behind the switch, and with `patched`, if any,
     /// patched into the source.
     fn plant(&mut self, patched: Option<&Mutant>) -> Result<()> {
-        let changes = patched.map_or(Ok(Changes::new()), |it| self.workshop.patch(it))?;
+        let changes = patched.map_or(Ok(Changes::new()), |it| self.scratch_workspace.patch(it))?;
         let labelled = self.mutants.iter().map(|it| (it.name.clone(), it));
         self.built.clear();
         self.patched = patched.map(|it| it.name.clone());
-        self.branches = self.workshop.plant_switched(changes, labelled)?;
+        self.branches = self.scratch_workspace.plant_switched(changes, labelled)?;
         Ok(())
     }
 
@@ -320,10 +322,11 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
             mutant("twice", "copied()", "map(|it| 2 * it)"),
         ];
         let [two, minus, constant, ill_typed, outdated, twice] = &mutants;
-        let workshop = Workshop::with_target(root.path(), Path::new("target"));
+        let scratch_workspace = ScratchWorkspace::with_target(root.path(), Path::new("target"));
         let mut build =
-            SwitchedBuild::in_workshop(workshop, mutants.to_vec(), Stdio::null).unwrap();
-        let program = build.workshop.program("switched-sum");
+            SwitchedBuild::in_scratch_workspace(scratch_workspace, mutants.to_vec(), Stdio::null)
+                .unwrap();
+        let program = build.scratch_workspace.program("switched-sum");
         let linked = || program.metadata().unwrap().modified().unwrap();
         let mut run = |mutant| build.program("switched-sum", mutant).map(printed);
 
@@ -345,7 +348,7 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
         let kept = [two, constant].map(|it| build.keep_program("switched-sum", it).unwrap());
         assert_eq!(printed(build.program("switched-sum", None).unwrap()), "11");
         assert_eq!(kept.map(|it| printed(Command::new(it))), ["12", "21"]);
-        let target = &build.workshop.directory.with_file_name("debug");
+        let target = &build.scratch_workspace.directory.with_file_name("debug");
         assert!(target.join("deps").is_dir() && !target.join("switched-sum").exists());
     }
 }

@@ -5,7 +5,7 @@
 //! send the copy and the acknowledgment only after their write is durable. *Hasty* nodes do not
 //! wait, so a crash can lose an acknowledged value.
 
-use ringleader_checker::node::{Fsync, Node, Outbox, Stimulus};
+use ringleader_checker::node::{Fsync, Node, NodeEvent, Outbox};
 use ringleader_checker::protocol::{Kind, Property, Protocol, always};
 use ringleader_checker::search::{self, Options, Report, Verdict};
 use ringleader_checker::world::{Bounds, World};
@@ -219,12 +219,12 @@ fn a_gated_send_leaves_with_its_write() {
     let mirrors = Mirrors { names_in_outlines: false, hasty: false };
     let fsync = Fsync::OwnStep { pending_max: 2 };
     let node = Node::start(&mirrors, ReplicaId(1));
-    let copy = Stimulus::Deliver { from: ReplicaId(0), message: Said::Copy(VALUE) };
+    let copy = NodeEvent::Deliver { from: ReplicaId(0), message: Said::Copy(VALUE) };
     let (waiting, out) = node.after(&mirrors, &copy, fsync);
     assert_eq!((out.sends.len(), waiting.pending.len(), waiting.disk), (0, 1, None));
-    let (durable, out) = waiting.after(&mirrors, &Stimulus::Persist, fsync);
+    let (durable, out) = waiting.after(&mirrors, &NodeEvent::Persist, fsync);
     assert_eq!(out.sends, [(ReplicaId(0), Said::Held(VALUE))]);
     assert_eq!(durable.disk, Some(VALUE));
-    let (crashed, out) = waiting.after(&mirrors, &Stimulus::Crash, fsync);
+    let (crashed, out) = waiting.after(&mirrors, &NodeEvent::Crash, fsync);
     assert_eq!((out.sends.len(), crashed.disk, crashed.machine.cell), (0, None, None));
 }

@@ -201,7 +201,7 @@ impl Timekeeper {
     /// hold-down period. Only then must a stored time that lies far ahead of it be wrong.
     #[must_use]
     pub fn is_settled(&self, now: i64) -> bool {
-        let is_calm = |it: Clock| it.pending_step_ms().is_none() && it.doubted_gap().is_none();
+        let is_calm = |it: Clock| it.pending_step_ms().is_none() && it.held_gap().is_none();
         self.role == Role::Machine
             || self.is_checked() && self.is_confirmed(now) && self.clock.is_some_and(is_calm)
     }
@@ -217,7 +217,7 @@ impl Timekeeper {
     /// Returns how far the time has jumped ahead during a hold-down period, and 0 outside such a
     /// period.
     #[must_use]
-    pub fn doubted_gap_ms(&self) -> u64 {
+    pub fn held_gap_ms(&self) -> u64 {
         self.clock.map_or(self.of_nodes.map_or(0, |it| it.1), gap_ahead_ms)
     }
 
@@ -231,9 +231,9 @@ impl Timekeeper {
         }
         // A router has no `Clock`, so it derives the nodes' hold-down period and pending step from
         // their answers.
-        let undoubted_ms = unix_ms.saturating_sub(self.doubted_gap_ms());
+        let accepted_ms = unix_ms.saturating_sub(self.held_gap_ms());
         let unfollowed_ms = self.shown.and_then(|it| other_time_ms(it, moment.now, unix_ms));
-        unfollowed_ms.map_or(undoubted_ms, |shown_ms| shown_ms.min(undoubted_ms))
+        unfollowed_ms.map_or(accepted_ms, |shown_ms| shown_ms.min(accepted_ms))
     }
 
     /// The answer to a peer's comparison.
@@ -289,7 +289,7 @@ impl Timekeeper {
     /// other nodes may be permanently lost, and an operator who has corrected this machine's clock
     /// must be able to sign the recovery command.
     pub fn hear_nobody(&mut self, moment: Moment) {
-        if self.clock.is_some_and(|it| it.doubted_gap().is_some()) {
+        if self.clock.is_some_and(|it| it.held_gap().is_some()) {
             self.shown = Some(moment.own());
         }
     }
@@ -398,7 +398,7 @@ impl Timekeeper {
         let mut clock = self.clock.or(peers.first().copied()).unwrap_or_else(after_boot);
         clock.align(&peers, shown, now);
         if !is_of_majority {
-            clock.prolong_doubt(now);
+            clock.prolong_hold_down(now);
         }
         clock.observe(shown, now);
         (self.clock, self.shown) = (Some(clock), Some(shown));
@@ -418,7 +418,7 @@ pub fn may_accept(own: i64, votes: &[Vote]) -> bool {
 }
 
 fn gap_ahead_ms(clock: Clock) -> u64 {
-    clock.doubted_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
+    clock.held_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
 }
 
 /// Returns the median of the votes, adding `tie_breaker` as an extra vote if their number is even.

@@ -7,10 +7,10 @@
 //! leader's report says which.
 
 use super::planner::{Leader, Planner};
-use super::report::{Cut, Holding};
+use super::report::{Cut, RangeReport};
 use super::state::{Extent, GroupRecord, Phase, Record, TableRecord, Task};
 use super::step::Step;
-use crate::host::{Birth, GroupId, Member, PeerList};
+use crate::host::{GroupId, InitialConfig, Member, PeerList};
 use crate::ids::ReplicaId;
 use crate::keyspace::Descriptor;
 use crate::keyspace::range::Token;
@@ -49,7 +49,7 @@ impl Planner {
         leader: &Leader,
     ) -> bool {
         let child = GroupId(self.state.counters.next_group);
-        let is_current = |it: &&Holding| match (&parent.extent, it.cut) {
+        let is_current = |it: &&RangeReport| match (&parent.extent, it.cut) {
             (Some(extent), Some(Cut::After(_))) => *extent == it.extent,
             (None, Some(Cut::Detach)) => {
                 let Extent { table, index, .. } = &it.extent;
@@ -58,11 +58,12 @@ impl Planner {
             }
             _ => false,
         };
-        let wishes: Vec<&Holding> = leader.report.holdings.iter().filter(is_current).collect();
+        let wishes: Vec<&RangeReport> = leader.report.holdings.iter().filter(is_current).collect();
         // Rotate among the requests, so that a table whose forks are refused does not hold up the
         // others.
         let turn = usize::try_from(child.0).unwrap_or(0).checked_rem(wishes.len());
-        let Some(&Holding { ref extent, cut: Some(cut), .. }) = turn.map(|it| wishes[it]) else {
+        let Some(&RangeReport { ref extent, cut: Some(cut), .. }) = turn.map(|it| wishes[it])
+        else {
             return false;
         };
         if !self.can_start_child(id, parent) {
@@ -78,10 +79,10 @@ impl Planner {
                 Err(_) => return false,
             },
         };
-        let roster = child_roster(&parent.roster.members, parent.logs);
-        let birth = Birth::new(child, roster.clone(), leader.report.members);
+        let peer_list = child_peer_list(&parent.roster.members, parent.logs);
+        let initial_config = InitialConfig::new(child, peer_list.clone(), leader.report.members);
         let owned = Extent { descriptor: right, ..extent.clone() };
-        let mut record = GroupRecord::new(roster, Some(owned));
+        let mut record = GroupRecord::new(peer_list, Some(owned));
         (record.phase, record.parent, record.shape) =
             (Phase::Planned, Some(id), self.child_shape(parent.shape));
         self.state.counters.next_group += 1;
@@ -89,7 +90,7 @@ impl Planner {
         let since = self.next_revision();
         self.edit(id, |parent| parent.task = Task::Fork { child, left, since });
         let (term, extent) = (leader.report.term, extent.clone());
-        self.order(leader.node, Step::Fork { group: id, term, extent, cut, birth });
+        self.order(leader.node, Step::Fork { group: id, term, extent, cut, birth: initial_config });
         true
     }
 
@@ -240,8 +241,8 @@ impl Planner {
     /// receives a peer list that does not include it.
     fn delete(&mut self, partition: GroupId) {
         self.edit(partition, |group| {
-            let roster = PeerList::new(group.roster.version + 1, Vec::new());
-            *group = GroupRecord { phase: Phase::Deleted, ..GroupRecord::new(roster, None) };
+            let peer_list = PeerList::new(group.roster.version + 1, Vec::new());
+            *group = GroupRecord { phase: Phase::Deleted, ..GroupRecord::new(peer_list, None) };
         });
         self.count_leader(partition, None);
     }
@@ -249,7 +250,7 @@ impl Planner {
 
 /// The first peer list of a child: the parent's members, each with a replica of the same kind.
 #[must_use]
-pub fn child_roster(parent: &[Member], logs: ReplicaSet) -> PeerList {
+pub fn child_peer_list(parent: &[Member], logs: ReplicaSet) -> PeerList {
     let of_kind = |is_log: bool, first: u8| {
         let members = parent.iter().filter(move |it| logs.contains(it.slot) == is_log);
         members.zip(first..).map(|(member, slot)| Member { slot: ReplicaId(slot), ..*member })

@@ -32,7 +32,7 @@ impl Planner {
         if group.is_managed() {
             self.send_peer_list(id, &group);
         }
-        let Some(leader) = leader.filter(|it| it.roster == group.roster.version) else { return };
+        let Some(leader) = leader.filter(|it| it.peer_list == group.roster.version) else { return };
         match group.task {
             _ if group.phase != Phase::Running => {}
             Task::Idle => self.choose_task(id, &group, &leader),
@@ -97,7 +97,7 @@ impl Planner {
     /// planner manages that group.
     fn mirror_home(&mut self, id: GroupId, leader: &Leader) {
         let known = self.state.groups.get(&id);
-        if leader.roster > 0 || known.is_some_and(GroupRecord::is_managed) {
+        if leader.peer_list > 0 || known.is_some_and(GroupRecord::is_managed) {
             return;
         }
         let member = |slot: ReplicaId| {
@@ -105,11 +105,11 @@ impl Planner {
             Member { slot, node, store: self.store_of(node), serial: 0 }
         };
         let members = leader.report.members;
-        let roster = PeerList::new(0, members.voters.iter().map(member).collect());
-        let roster = roster.with_founders(leader.report.founders);
-        if known.is_none_or(|it| it.roster != roster || it.logs != members.log_replicas) {
+        let peer_list = PeerList::new(0, members.voters.iter().map(member).collect());
+        let peer_list = peer_list.with_founders(leader.report.founders);
+        if known.is_none_or(|it| it.roster != peer_list || it.logs != members.log_replicas) {
             let task = known.map_or(Task::Idle, |it| it.task);
-            let mirror = GroupRecord::with_kinds(roster, members.log_replicas);
+            let mirror = GroupRecord::with_kinds(peer_list, members.log_replicas);
             self.set_group(id, Some(GroupRecord { task, ..mirror }));
         }
     }
@@ -126,8 +126,9 @@ impl Planner {
 
     /// Sends the peer list to the nodes that lack it, and creates the replicas that are missing.
     fn send_peer_list(&mut self, id: GroupId, group: &GroupRecord) {
-        let roster = || group.roster.clone();
-        let assign = |create, parent| Step::Assign { group: id, roster: roster(), create, parent };
+        let peer_list = || group.roster.clone();
+        let assign =
+            |create, parent| Step::Assign { group: id, roster: peer_list(), create, parent };
         let missing_for = self.observed(id).missing_since.map(|since| elapsed(since, self.now).0);
         let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0);
         let needs_every_vote =
@@ -137,7 +138,7 @@ impl Planner {
             if !self.is_working(id, member) {
                 continue;
             }
-            let held = self.node_table.held(member.node, id).map(|it| it.roster);
+            let held = self.node_table.held(member.node, id).map(|it| it.peer_list);
             let is_new = group.joining() == Some(member.slot);
             match held {
                 Some(version) if version >= group.roster.version => {}
@@ -178,7 +179,7 @@ impl Planner {
     pub(super) fn is_in_step(&self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         group.members().all(|member| {
             self.node_table.held(member.node, id).is_some_and(|held| {
-                held.roster == group.roster.version
+                held.peer_list == group.roster.version
                     && held.committed_members == leader.committed_members
             })
         })

@@ -70,10 +70,10 @@ pub use census::{GroupHealth, MemberHealth};
 pub use copies::Copies;
 #[doc(hidden)]
 pub use disks::Room;
-pub use fork::child_roster;
+pub use fork::child_peer_list;
 pub use node_table::Health;
 pub use planner::{Plan, Planner};
-pub use report::{Cut, Holding, LeaderReport, NodeReport, ReplicaReport};
+pub use report::{Cut, LeaderReport, NodeReport, RangeReport, ReplicaReport};
 pub use requests::{Refusal, VALUE_BYTES_MAX};
 pub use state::{
     Counters, Extent, GroupRecord, NodeInfo, NodeRecord, NodeState, Phase, Record, Shape, State,
@@ -81,6 +81,10 @@ pub use state::{
 };
 pub use step::{Orders, Step};
 pub use view::{NodeView, Overview, PartitionView, ReplicaView, Route};
+
+// The released names.
+#[doc(hidden)]
+pub use self::{RangeReport as Holding, child_peer_list as child_roster};
 
 use crate::ids::Tick;
 use crate::quorum::ReplicaSet;

@@ -30,7 +30,7 @@ pub enum Health {
 /// A replica that a node has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Held {
-    pub(super) roster: u64,
+    pub(super) peer_list: u64,
     pub(super) committed_members: Option<LogIndex>,
     pub(super) is_halted: bool,
 }

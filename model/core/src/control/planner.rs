@@ -36,7 +36,7 @@ const GROUPS_PER_IDLE_SWEEP: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Leader {
     pub(super) node: NodeId,
-    pub(super) roster: u64,
+    pub(super) peer_list: u64,
     pub(super) committed_members: Option<LogIndex>,
     pub(super) report: LeaderReport,
     /// Whether the node has reported since then that it is no longer the leader.
@@ -342,8 +342,9 @@ impl Planner {
     }
 
     fn learn_replica(&mut self, node: NodeId, report: ReplicaReport) {
-        let ReplicaReport { group, roster, committed_members, is_halted, leader } = report;
-        let held = Held { roster, committed_members, is_halted };
+        let ReplicaReport { group, roster: peer_list, committed_members, is_halted, leader } =
+            report;
+        let held = Held { peer_list, committed_members, is_halted };
         self.node_table.watch(node, self.now).replicas.insert(group, held);
         if self.state.groups.get(&group).is_some_and(|it| it.member_on(node).is_none()) {
             self.observed(group).strays.insert(node);
@@ -355,7 +356,7 @@ impl Planner {
                 }
                 self.count_requests(group, node, report.requests());
                 let leader =
-                    Leader { node, roster, committed_members, report, has_stepped_down: false };
+                    Leader { node, peer_list, committed_members, report, has_stepped_down: false };
                 self.observed(group).leader = Some(leader);
                 self.count_leader(group, Some(node));
             }

@@ -27,7 +27,7 @@ pub enum Cut {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Holding {
+pub struct RangeReport {
     /// The range.
     pub extent: Extent,
     /// The total size of the range's items, in bytes.
@@ -44,7 +44,7 @@ pub struct Holding {
     pub not_split: Option<String>,
 }
 
-impl Holding {
+impl RangeReport {
     /// Creates the report of a range that has no load and requests no fork.
     #[must_use]
     pub fn new(extent: Extent, bytes: u64, items: u64) -> Self {
@@ -73,7 +73,7 @@ pub struct LeaderReport {
     /// The child of the last fork that took effect in the group.
     pub last_child: Option<GroupId>,
     /// The ranges that the group holds.
-    pub holdings: Vec<Holding>,
+    pub holdings: Vec<RangeReport>,
     /// The tables and global indexes that a home group defines. Each entry holds the table's id,
     /// the index's name (`None` for the table itself), and the table's name.
     pub defined: Vec<(u128, Option<String>, String)>,
@@ -122,9 +122,9 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     /// A follower that has committed the initial configuration.
     #[must_use]
-    pub fn new(group: GroupId, roster: u64) -> Self {
+    pub fn new(group: GroupId, peer_list: u64) -> Self {
         let committed_members = Some(LogIndex::ZERO);
-        Self { group, roster, committed_members, is_halted: false, leader: None }
+        Self { group, roster: peer_list, committed_members, is_halted: false, leader: None }
     }
 
     /// Builds the report of a Raft replica. On a leader, the caller must add the information from
@@ -132,7 +132,7 @@ impl ReplicaReport {
     #[must_use]
     pub fn of<C: Clone + Debug + Eq + Ord + Hash>(
         group: GroupId,
-        roster: u64,
+        peer_list: u64,
         raft: &Group<C>,
     ) -> Self {
         let committed_members = Some(raft.members_index()).filter(|&it| it <= raft.commit());
@@ -143,7 +143,7 @@ impl ReplicaReport {
             is_settled: has_own_commit && committed_members.is_some(),
             ..LeaderReport::new(raft.term(), raft.members())
         });
-        Self { group, roster, committed_members, is_halted: raft.is_halted(), leader }
+        Self { group, roster: peer_list, committed_members, is_halted: raft.is_halted(), leader }
     }
 
     /// Whether the two differ in more than sizes and load.
@@ -152,7 +152,7 @@ impl ReplicaReport {
             let mut report = report.clone();
             for holding in report.leader.iter_mut().flat_map(|it| &mut it.holdings) {
                 let cut = holding.cut;
-                *holding = Holding { cut, ..Holding::new(holding.extent.clone(), 0, 0) };
+                *holding = RangeReport { cut, ..RangeReport::new(holding.extent.clone(), 0, 0) };
             }
             report
         };

@@ -200,18 +200,18 @@ impl GroupRecord {
     /// Creates the record of a running group with this peer list. The kind of each member is
     /// derived from its slot.
     #[must_use]
-    pub fn new(roster: PeerList, extent: Option<Extent>) -> Self {
-        let logs = roster.members.iter().filter(|it| it.is_log_replica()).map(|it| it.slot);
+    pub fn new(peer_list: PeerList, extent: Option<Extent>) -> Self {
+        let logs = peer_list.members.iter().filter(|it| it.is_log_replica()).map(|it| it.slot);
         let logs = logs.collect();
-        Self { extent, ..Self::with_kinds(roster, logs) }
+        Self { extent, ..Self::with_kinds(peer_list, logs) }
     }
 
-    pub(super) fn with_kinds(roster: PeerList, logs: ReplicaSet) -> Self {
+    pub(super) fn with_kinds(peer_list: PeerList, logs: ReplicaSet) -> Self {
         let count = logs.iter().count();
         Self {
-            shape: Shape { storage: roster.members.len() - count, logs: count },
-            next_serial: roster.members.iter().map(|it| it.serial).max().unwrap_or(0) + 1,
-            roster,
+            shape: Shape { storage: peer_list.members.len() - count, logs: count },
+            next_serial: peer_list.members.iter().map(|it| it.serial).max().unwrap_or(0) + 1,
+            roster: peer_list,
             logs,
             retired: ReplicaSet::default(),
             task: Task::Idle,

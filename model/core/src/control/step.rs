@@ -3,7 +3,7 @@
 use super::report::Cut;
 use super::state::Extent;
 use crate::group::Change;
-use crate::host::{Birth, GroupId, PeerList};
+use crate::host::{GroupId, InitialConfig, PeerList};
 use crate::ids::{ReplicaId, Term};
 use alloc::vec::Vec;
 
@@ -61,7 +61,7 @@ pub enum Step {
         /// Where to divide it.
         cut: Cut,
         /// The child.
-        birth: Birth,
+        birth: InitialConfig,
     },
 }
 

@@ -2,7 +2,7 @@
 
 use super::node_table::Health;
 use super::planner::Planner;
-use super::report::Holding;
+use super::report::RangeReport;
 use super::state::{GroupRecord, NodeRecord, Phase, State, Task, Value};
 use crate::history::Era;
 use crate::host::{GroupId, NodeId};
@@ -116,7 +116,7 @@ pub struct PartitionView {
     /// The name of the table.
     pub table: String,
     /// The range, with its size and load.
-    pub holding: Holding,
+    pub holding: RangeReport,
     /// The node of the group's leader.
     pub leader: Option<NodeId>,
     /// The group's voters.
@@ -219,18 +219,18 @@ impl Planner {
 
     /// Returns the ranges of a group according to the partition map, with the last reported
     /// statistics.
-    fn holdings(&self, id: GroupId, group: &GroupRecord) -> Vec<Holding> {
+    fn holdings(&self, id: GroupId, group: &GroupRecord) -> Vec<RangeReport> {
         let mut reported = self.leader(id).into_iter().flat_map(|it| &it.report.holdings);
         match &group.extent {
             _ if matches!(group.phase, Phase::Planned | Phase::Deleted) => Vec::new(),
             Some(extent) => {
                 let own =
                     reported.find(|it| it.extent.is_of(extent.table, extent.index.as_deref()));
-                let own = own.cloned().unwrap_or_else(|| Holding::new(extent.clone(), 0, 0));
-                Vec::from([Holding { extent: extent.clone(), ..own }])
+                let own = own.cloned().unwrap_or_else(|| RangeReport::new(extent.clone(), 0, 0));
+                Vec::from([RangeReport { extent: extent.clone(), ..own }])
             }
             None => {
-                let is_at_home = |it: &&Holding| {
+                let is_at_home = |it: &&RangeReport| {
                     self.routes(it.extent.table, it.extent.index.as_deref(), Token(0))
                         .next()
                         .is_none()
@@ -244,7 +244,7 @@ impl Planner {
         &self,
         id: GroupId,
         group: &GroupRecord,
-        holding: Holding,
+        holding: RangeReport,
     ) -> Option<PartitionView> {
         let (mut replicas, mut joining) = (Vec::new(), None);
         let voters = self.working_leader(id).map(|it| it.report.members.voters);

@@ -16,7 +16,7 @@
 //! `ringleader-replica` drives it.
 
 #[doc(hidden)]
-pub mod fitness;
+pub mod replica_health;
 // Public only for embedded clusters and their model. The module is not part of the stable
 // interface.
 #[doc(hidden)]
@@ -26,10 +26,10 @@ mod registry;
 pub mod sleep;
 // Public only for the node and its model. The module is not part of the stable interface.
 #[doc(hidden)]
-pub mod witness;
+pub mod data_loss;
 
-pub use peer_list::{Birth, GroupId, Member, NodeId, PeerId, PeerList};
+pub use peer_list::{GroupId, InitialConfig, Member, NodeId, PeerId, PeerList};
 pub use registry::{Admission, AssignRefusal, Assigned, Origin, Record, Registered, Registry};
 
 #[doc(hidden)]
-pub use self::{PeerId as Seat, PeerList as Roster};
+pub use self::{InitialConfig as Birth, PeerId as Seat, PeerList as Roster};

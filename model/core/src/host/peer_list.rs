@@ -106,8 +106,15 @@ impl Member {
 
     /// Returns the member's peer id, its address within the group.
     #[must_use]
-    pub const fn seat(self) -> PeerId {
+    pub const fn peer_id(self) -> PeerId {
         PeerId::new(self.slot, self.serial)
+    }
+
+    /// The released name of [`Self::peer_id`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn seat(self) -> PeerId {
+        self.peer_id()
     }
 
     /// Returns whether the member's slot is in the range for log replicas. This does not apply to a
@@ -197,7 +204,7 @@ impl PeerList {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Birth {
+pub struct InitialConfig {
     /// The new group.
     pub group: GroupId,
     /// The new group's first peer list. Every member is a voter.
@@ -206,11 +213,11 @@ pub struct Birth {
     pub expected: Membership,
 }
 
-impl Birth {
+impl InitialConfig {
     /// The initial configuration with these fields.
     #[must_use]
-    pub const fn new(group: GroupId, roster: PeerList, expected: Membership) -> Self {
-        Self { group, roster, expected }
+    pub const fn new(group: GroupId, peer_list: PeerList, expected: Membership) -> Self {
+        Self { group, roster: peer_list, expected }
     }
 
     /// Returns whether the fork takes effect when the parent's configuration is `members`. That

@@ -15,7 +15,7 @@
 //!
 //! Source: the replica tombstones of `CockroachDB` (`docs/RFCS/20150729_replica_tombstone.md`).
 
-use super::peer_list::{Birth, GroupId, Member, NodeId, PeerId, PeerList};
+use super::peer_list::{GroupId, InitialConfig, Member, NodeId, PeerId, PeerList};
 use crate::group::{Config, Durable, Membership, SnapshotMark};
 use crate::history::Era;
 use crate::ids::{LogEnd, LogIndex, ReplicaId, Term};
@@ -193,9 +193,9 @@ impl Registry {
     ) -> Self {
         let mut groups: BTreeMap<_, _> = stored.into_iter().collect();
         if let Some(slot) = node.configured() {
-            let (seat, origin) = (PeerId::new(slot, 0), Origin::Configured);
+            let (peer_id, origin) = (PeerId::new(slot, 0), Origin::Configured);
             for group in (0..u64::from(home_groups)).map(GroupId) {
-                let record = Record { seat, origin, roster: PeerList::default() };
+                let record = Record { seat: peer_id, origin, roster: PeerList::default() };
                 groups.entry(group).or_insert(Registered::Replica(record));
             }
         }
@@ -228,15 +228,18 @@ impl Registry {
     ///
     /// A node that has held the group before does not start the child, unless a recovery has given the new replica a
     /// serial number of a later [`Era`]. That replica replaces the earlier one, which the driver then deletes.
-    pub fn fork(&mut self, birth: &Birth) -> bool {
-        let Ok(member) = self.own_member(&birth.roster) else { return false };
+    pub fn fork(&mut self, initial_config: &InitialConfig) -> bool {
+        let Ok(member) = self.own_member(&initial_config.roster) else { return false };
         let is_superseded = |held: &Registered| Era::of(member.serial) <= Era::of(held.serial());
-        if self.groups.get(&birth.group).is_some_and(is_superseded) || member.is_log_replica() {
+        if self.groups.get(&initial_config.group).is_some_and(is_superseded)
+            || member.is_log_replica()
+        {
             return false;
         }
-        let origin = Origin::Forked(birth.roster.membership());
-        let record = Record { seat: member.seat(), origin, roster: birth.roster.clone() };
-        self.set(birth.group, Registered::Replica(record));
+        let origin = Origin::Forked(initial_config.roster.membership());
+        let record =
+            Record { seat: member.peer_id(), origin, roster: initial_config.roster.clone() };
+        self.set(initial_config.group, Registered::Replica(record));
         true
     }
 
@@ -249,12 +252,15 @@ impl Registry {
             return false;
         }
         let member = Member::new(ReplicaId(0), self.node, self.store, version);
-        let mut roster = PeerList::new(version, [member].into());
+        let mut peer_list = PeerList::new(version, [member].into());
         if group.is_home() {
-            roster.founders = roster.membership();
+            peer_list.founders = peer_list.membership();
         }
-        let origin = Origin::Forked(roster.membership());
-        self.set(group, Registered::Replica(Record { seat: member.seat(), origin, roster }));
+        let origin = Origin::Forked(peer_list.membership());
+        self.set(
+            group,
+            Registered::Replica(Record { seat: member.peer_id(), origin, roster: peer_list }),
+        );
         true
     }
 
@@ -267,20 +273,20 @@ impl Registry {
     pub fn assign(
         &mut self,
         group: GroupId,
-        roster: &PeerList,
+        peer_list: &PeerList,
         create: bool,
     ) -> Result<Assigned, AssignRefusal> {
-        if !roster.is_well_formed() {
+        if !peer_list.is_well_formed() {
             return Err(AssignRefusal::Malformed);
         }
-        let listed = roster.on_node(self.node).map(Member::seat);
+        let listed = peer_list.on_node(self.node).map(Member::peer_id);
         let held = self.record(group);
         let is_held = held.is_some_and(|record| Some(record.seat) == listed);
-        let is_newer = held.is_some_and(|record| record.roster.version < roster.version);
+        let is_newer = held.is_some_and(|record| record.roster.version < peer_list.version);
         let entry = match held {
-            _ if create && !is_held => Registered::Replica(self.empty_replica(group, roster)?),
+            _ if create && !is_held => Registered::Replica(self.empty_replica(group, peer_list)?),
             Some(record) if is_newer && is_held => {
-                Registered::Replica(Record { roster: roster.clone(), ..record.clone() })
+                Registered::Replica(Record { roster: peer_list.clone(), ..record.clone() })
             }
             Some(record) if is_newer => Registered::Tombstone(record.seat.serial),
             Some(_) | None => return Ok(Assigned::default()),
@@ -331,27 +337,31 @@ impl Registry {
     }
 
     /// The member that the peer list places in this node's store (`REGISTRY-2`).
-    fn own_member(&self, roster: &PeerList) -> Result<Member, AssignRefusal> {
-        let member = roster.on_node(self.node).ok_or(AssignRefusal::NotListed)?;
+    fn own_member(&self, peer_list: &PeerList) -> Result<Member, AssignRefusal> {
+        let member = peer_list.on_node(self.node).ok_or(AssignRefusal::NotListed)?;
         if member.store == self.store { Ok(member) } else { Err(AssignRefusal::OtherStore) }
     }
 
-    fn empty_replica(&self, group: GroupId, roster: &PeerList) -> Result<Record, AssignRefusal> {
-        let member = self.own_member(roster)?;
+    fn empty_replica(&self, group: GroupId, peer_list: &PeerList) -> Result<Record, AssignRefusal> {
+        let member = self.own_member(peer_list)?;
         let last_serial = self.groups.get(&group).map(Registered::serial);
         if last_serial.is_some_and(|last| member.serial <= last) {
             return Err(AssignRefusal::Superseded);
         }
-        let others = roster.membership().voters.without(member.slot);
+        let others = peer_list.membership().voters.without(member.slot);
         let first = if group.is_home() {
-            roster.founders
+            peer_list.founders
         } else {
             Membership { voters: others, log_replicas: ReplicaSet::default() }
         };
         if first.voters.size() == 0 || first.voters.contains(member.slot) {
             return Err(AssignRefusal::NoInitialConfiguration);
         }
-        Ok(Record { seat: member.seat(), origin: Origin::Empty(first), roster: roster.clone() })
+        Ok(Record {
+            seat: member.peer_id(),
+            origin: Origin::Empty(first),
+            roster: peer_list.clone(),
+        })
     }
 }
 
@@ -371,20 +381,23 @@ mod tests {
         Registry::recover(NodeId(1), STORE, 1, [])
     }
 
-    fn birth() -> Birth {
-        let roster = PeerList::new(1, vec![member(0, 0, 1), member(1, 1, 2)]);
-        Birth::new(GROUP, roster, Membership::default())
+    fn initial_config() -> InitialConfig {
+        let peer_list = PeerList::new(1, vec![member(0, 0, 1), member(1, 1, 2)]);
+        InitialConfig::new(GROUP, peer_list, Membership::default())
     }
 
     #[test]
     fn a_replica_starts_once() {
         let mut node = registry();
-        assert!(node.fork(&birth()) && !node.fork(&birth()));
-        assert_eq!(node.assign(GROUP, &birth().roster, true), Ok(Assigned::default()));
+        assert!(node.fork(&initial_config()) && !node.fork(&initial_config()));
+        assert_eq!(node.assign(GROUP, &initial_config().roster, true), Ok(Assigned::default()));
         let without = PeerList::new(2, vec![member(0, 0, 1)]);
         assert!(node.assign(GROUP, &without, false).unwrap().removes);
-        assert!(!node.fork(&birth()));
-        assert_eq!(node.assign(GROUP, &birth().roster, true), Err(AssignRefusal::Superseded));
+        assert!(!node.fork(&initial_config()));
+        assert_eq!(
+            node.assign(GROUP, &initial_config().roster, true),
+            Err(AssignRefusal::Superseded)
+        );
         let again = PeerList::new(3, vec![member(0, 0, 1), member(2, 1, 3)]);
         assert!(!node.assign(GROUP, &again, false).unwrap().changes, "a peer creates nothing");
         assert!(node.assign(GROUP, &again, true).unwrap().creates);
@@ -396,7 +409,7 @@ mod tests {
     #[should_panic = "REGISTRY-1"]
     fn a_second_start_fails_an_assertion() {
         let mut node = registry();
-        node.fork(&birth());
+        node.fork(&initial_config());
         let replica = node.entry(GROUP).unwrap().clone();
         node.set(GROUP, Registered::Tombstone(replica.serial()));
         node.set(GROUP, replica);
@@ -405,17 +418,20 @@ mod tests {
     #[test]
     fn another_store_starts_nothing() {
         let mut wiped = Registry::recover(NodeId(1), STORE + 1, 1, []);
-        assert!(!wiped.fork(&birth()));
-        assert_eq!(wiped.assign(GROUP, &birth().roster, true), Err(AssignRefusal::OtherStore));
+        assert!(!wiped.fork(&initial_config()));
+        assert_eq!(
+            wiped.assign(GROUP, &initial_config().roster, true),
+            Err(AssignRefusal::OtherStore)
+        );
     }
 
     #[test]
     fn an_empty_replica_of_a_home_group_needs_the_founders() {
         let (mut node, home) = (registry(), GroupId(0));
-        let roster = PeerList::new(1, vec![member(0, 0, 0), member(5, 1, 1)]);
-        assert_eq!(node.assign(home, &roster, true), Err(AssignRefusal::NoInitialConfiguration));
+        let peer_list = PeerList::new(1, vec![member(0, 0, 0), member(5, 1, 1)]);
+        assert_eq!(node.assign(home, &peer_list, true), Err(AssignRefusal::NoInitialConfiguration));
         let founders = Membership { voters: ReplicaSet::first(1), ..Membership::default() };
-        let assigned = node.assign(home, &roster.with_founders(founders), true).unwrap();
+        let assigned = node.assign(home, &peer_list.with_founders(founders), true).unwrap();
         assert!(assigned.removes && assigned.creates);
         assert_eq!(node.record(home).unwrap().origin, Origin::Empty(founders));
     }
@@ -423,10 +439,10 @@ mod tests {
     #[test]
     fn only_the_listed_holder_of_a_slot_is_heard() {
         let mut node = registry();
-        node.fork(&birth());
+        node.fork(&initial_config());
         let record = node.record(GROUP).unwrap();
         let admit = |from: Member, to: Member, version| {
-            let admission = record.admit(from.node, from.seat(), to.seat(), version);
+            let admission = record.admit(from.node, from.peer_id(), to.peer_id(), version);
             (admission.delivers, admission.sends_roster)
         };
         assert_eq!(admit(member(0, 0, 1), member(1, 1, 2), 1), (true, false));

@@ -5,7 +5,7 @@
 //! name, the earlier table was probably deleted, but that inference may be wrong. So the earlier
 //! table is *set aside*: it is kept under another name.
 
-use super::holding::{Holdings, parts};
+use super::holding::{RangeReports, parts};
 use crate::history::Generation;
 use crate::host::GroupId;
 use alloc::collections::BTreeMap;
@@ -40,7 +40,7 @@ struct Table<'a> {
 
 /// Returns the fate of each table of which a survivor holds the definition or items.
 #[must_use]
-pub fn fates(holdings: &Holdings<'_>) -> BTreeMap<u128, Fate> {
+pub fn fates(holdings: &RangeReports<'_>) -> BTreeMap<u128, Fate> {
     let mut fates = BTreeMap::new();
     let mut rivals = BTreeMap::<&str, Vec<_>>::new();
     for (id, table) in tables(holdings) {
@@ -74,7 +74,7 @@ pub fn fates(holdings: &Holdings<'_>) -> BTreeMap<u128, Fate> {
     fates
 }
 
-fn tables<'a>(holdings: &Holdings<'a>) -> BTreeMap<u128, Table<'a>> {
+fn tables<'a>(holdings: &RangeReports<'a>) -> BTreeMap<u128, Table<'a>> {
     let mut tables = BTreeMap::<u128, Table<'a>>::new();
     for ((group, _), part) in parts(holdings).filter(|it| it.1.source.1.is_none()) {
         let table = tables.entry(part.source.0).or_default();

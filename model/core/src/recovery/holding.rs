@@ -7,12 +7,12 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The range report of each group that has a survivor.
-pub type Holdings<'a> = BTreeMap<GroupId, Holding<'a>>;
+pub type RangeReports<'a> = BTreeMap<GroupId, RangeReport<'a>>;
 
 /// A group's range report: the tables and ranges that its best survivor holds.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Holding<'a> {
+pub struct RangeReport<'a> {
     /// The parts that the group holds. A home group has one part for each table and global index. A
     /// partition has one part, or none if it is empty.
     pub parts: Vec<Part<'a>>,
@@ -23,7 +23,7 @@ pub struct Holding<'a> {
     pub is_rewound: bool,
 }
 
-/// Names a part: its group, and its position in [`Holding::parts`].
+/// Names a part: its group, and its position in [`RangeReport::parts`].
 pub type PartId = (GroupId, usize);
 
 /// A table's id, and the name of one of its global indexes or `None` for its items.
@@ -79,7 +79,7 @@ impl Part<'_> {
 
 /// Returns every part of every group, starting with the home groups.
 pub(super) fn parts<'h, 'a>(
-    holdings: &'h Holdings<'a>,
+    holdings: &'h RangeReports<'a>,
 ) -> impl Iterator<Item = (PartId, &'h Part<'a>)> + Clone {
     holdings.iter().flat_map(|(&group, holding)| {
         holding.parts.iter().enumerate().map(move |(position, part)| ((group, position), part))

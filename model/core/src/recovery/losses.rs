@@ -2,7 +2,7 @@
 //! before the recovery begins.
 
 use super::fates::{Fate, fates};
-use super::holding::{Holdings, PartId, parts};
+use super::holding::{PartId, RangeReports, parts};
 use crate::keyspace::range::KeyRange;
 use alloc::collections::BTreeMap;
 use alloc::vec;
@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 /// A table that is about to be set aside is left out. Its losses need no consent, because a later
 /// table has replaced it.
 #[must_use]
-pub fn lost_ranges(holdings: &Holdings<'_>) -> Vec<(PartId, KeyRange)> {
+pub fn lost_ranges(holdings: &RangeReports<'_>) -> Vec<(PartId, KeyRange)> {
     let fates = fates(holdings);
     let mut lost = BTreeMap::new();
     for (id, part) in parts(holdings).filter(|it| !it.1.is_deleted) {
@@ -43,7 +43,7 @@ pub fn lost_ranges(holdings: &Holdings<'_>) -> Vec<(PartId, KeyRange)> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Holding, Part};
+    use super::super::{Part, RangeReport};
     use super::*;
     use crate::host::GroupId;
     use crate::keyspace::Descriptor;
@@ -54,8 +54,8 @@ mod tests {
         let table = Part { is_defined: true, owned: whole, ..Part::default() };
         let index = Part { source: (0, Some("tags")), is_defined: true, ..Part::default() };
         let root = Part { children: vec![(child, Descriptor::WHOLE)], ..index.clone() };
-        let holding = |parts| Holding { parts, ..Holding::default() };
-        let mut holdings = Holdings::from([(home, holding(vec![table, root]))]);
+        let holding = |parts| RangeReport { parts, ..RangeReport::default() };
+        let mut holdings = RangeReports::from([(home, holding(vec![table, root]))]);
         assert_eq!(lost_ranges(&holdings), [((home, 1), KeyRange::EVERYTHING)]);
         holdings.insert(child, holding(vec![Part { owned: whole, is_deleted: true, ..index }]));
         assert_eq!(lost_ranges(&holdings), []);

@@ -32,7 +32,7 @@ mod steps;
 mod survivors;
 
 pub use fates::{Fate, fates};
-pub use holding::{Holding, Holdings, Part, PartId, Source};
+pub use holding::{Part, PartId, RangeReport, RangeReports, Source};
 pub use losses::lost_ranges;
 pub use rebuild::Rebuild;
 pub use reused_ids::strangers;

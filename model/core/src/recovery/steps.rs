@@ -13,7 +13,7 @@
 //! empty. So a recovery can be interrupted at any point and run again.
 
 use super::fates::{Fate, fates};
-use super::holding::{Holdings, Part, PartId, Source, parts};
+use super::holding::{Part, PartId, RangeReports, Source, parts};
 use crate::host::GroupId;
 use crate::keyspace::range::{KeyRange, Token};
 use crate::keyspace::{Descriptor, Epoch};
@@ -79,7 +79,7 @@ pub struct Plan {
 
 /// Returns the next steps. Sequence numbers of change records continue at `floor`.
 #[must_use]
-pub fn plan(holdings: &Holdings<'_>, floor: u64) -> Plan {
+pub fn plan(holdings: &RangeReports<'_>, floor: u64) -> Plan {
     let mut planner = Planner {
         holdings,
         fates: fates(holdings),
@@ -113,7 +113,7 @@ pub fn plan(holdings: &Holdings<'_>, floor: u64) -> Plan {
 type Held<'h> = (PartId, &'h Part<'h>);
 
 struct Planner<'h> {
-    holdings: &'h Holdings<'h>,
+    holdings: &'h RangeReports<'h>,
     fates: BTreeMap<u128, Fate>,
     steps: BTreeMap<GroupId, Step>,
     reached: BTreeMap<GroupId, &'h Part<'h>>,

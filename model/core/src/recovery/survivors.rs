@@ -114,7 +114,7 @@ pub fn usable(survivors: &[Survivor]) -> impl Iterator<Item = &Survivor> + Clone
     let peers = newest_peers(survivors);
     survivors.iter().filter(move |it| {
         let listed = peers.and_then(|peers| peers.on_node(it.member.node));
-        !it.is_halted && listed.map(Member::seat) == Some(it.member.seat())
+        !it.is_halted && listed.map(Member::peer_id) == Some(it.member.peer_id())
     })
 }
 

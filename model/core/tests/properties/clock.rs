@@ -16,7 +16,7 @@ fn only_a_majority_ends_a_doubt() {
         let mut clock = doubting();
         clock.align(&[peer], 2 * DAY_MS, DAY_MS);
         clock.observe(2 * DAY_MS, DAY_MS);
-        assert_eq!((clock.offset(), clock.doubted_gap().is_some()), (2 * DAY_MS, keeps_doubt));
+        assert_eq!((clock.offset(), clock.held_gap().is_some()), (2 * DAY_MS, keeps_doubt));
     }
 }
 

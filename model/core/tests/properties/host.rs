@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use ringleader_core::group::Membership;
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Origin, PeerList, Registry};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, Origin, PeerList, Registry};
 use ringleader_core::ids::ReplicaId;
 use std::collections::BTreeSet;
 
@@ -31,12 +31,12 @@ proptest! {
         steps in prop::collection::vec((any::<prop::sample::Index>(), 0..4_u8), 0..40),
     ) {
         let lists = history(&changes);
-        let birth = Birth::new(GROUP, lists[0].clone(), Membership::default());
+        let initial_config = InitialConfig::new(GROUP, lists[0].clone(), Membership::default());
         let (mut registry, mut started) = (Registry::recover(NODE, STORE, 0, []), BTreeSet::new());
         for (index, kind) in steps {
             let (list, before) = (index.get(&lists), registry.clone());
             let starts = match kind {
-                0 => registry.fork(&birth),
+                0 => registry.fork(&initial_config),
                 1 => {
                     let stored = registry.entry(GROUP).map(|entry| (GROUP, entry.clone()));
                     prop_assert_eq!(&Registry::recover(NODE, STORE, 0, stored), &registry);
@@ -58,8 +58,8 @@ proptest! {
                 matches!(record.origin, Origin::Empty(first) if first.voters.contains(record.seat.slot));
             prop_assert!(!may_campaign, "REGISTRY-3");
             let sender = lists[0].members[0];
-            for addressee in lists.iter().filter_map(|list| list.on_node(NODE)).map(Member::seat) {
-                let admission = record.admit(sender.node, sender.seat(), addressee, 1);
+            for addressee in lists.iter().filter_map(|list| list.on_node(NODE)).map(Member::peer_id) {
+                let admission = record.admit(sender.node, sender.peer_id(), addressee, 1);
                 prop_assert_eq!(admission.delivers, addressee == record.seat, "REGISTRY-4");
             }
         }

@@ -6,8 +6,8 @@
 //! take the class, and looks for a fair cycle among the remaining edges.
 
 use super::fairness::Fairness;
+use super::findings::Findings;
 use super::graph::{Fate, Graph, OUTSIDE};
-use super::ledger::Ledger;
 use super::trails::Trail;
 use super::typed::Mode;
 use super::{Spec, State};
@@ -89,11 +89,12 @@ impl Spec {
 
     /// Finds the abstract classes in the graph of a finished search. The search stores no states,
     /// so each state is recomputed from its parent, which has a lower number.
-    pub(super) fn owed(&self, rule: usize, ledger: &Ledger) -> Owed {
-        let (graph, mut owed) = (&ledger.graph, Owed::default());
+    pub(super) fn owed(&self, rule: usize, findings: &Findings) -> Owed {
+        let (graph, mut owed) = (&findings.graph, Owed::default());
         let initial = self.model.initial(Mode::PLAIN);
-        let start = |number| (number, initial[ledger.trails.get(number).action as usize].1.clone());
-        let mut waiting: BTreeMap<u32, State> = (0..ledger.initial).map(start).collect();
+        let start =
+            |number| (number, initial[findings.trails.get(number).action as usize].1.clone());
+        let mut waiting: BTreeMap<u32, State> = (0..findings.initial).map(start).collect();
         while let Some((number, state)) = waiting.pop_first() {
             let successors = self.model.successors(&state, Mode::PLAIN).into_iter();
             let successors: Vec<_> = successors.map(|(it, next)| (it.action, next)).collect();
@@ -103,7 +104,8 @@ impl Spec {
                 .filter(|it| it.to != OUTSIDE)
             {
                 if edge.to > number
-                    && ledger.trails.get(edge.to) == (Trail { parent: number, action: edge.action })
+                    && findings.trails.get(edge.to)
+                        == (Trail { parent: number, action: edge.action })
                 {
                     let next = successors.iter().find(|it| it.0 == edge.action);
                     waiting.extend(next.map(|it| (edge.to, it.1.clone())));

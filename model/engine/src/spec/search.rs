@@ -6,7 +6,7 @@
 
 use super::Spec;
 use super::checks::{HashTrust, Selection};
-use super::ledger::Ledger;
+use super::findings::Findings;
 use super::merges::difference;
 use super::space::Values;
 use super::typed::Mode;
@@ -255,7 +255,7 @@ impl<'s> Search<'s> {
 
     /// Returns whether the search has found different states with equal hashes.
     pub(super) fn has_merged(&self) -> bool {
-        !self.first.space.ledger().samples.merges.is_empty()
+        !self.first.space.findings().samples.merges.is_empty()
     }
 
     /// Converts the result of the first search into an outcome. Runs a second search if the first
@@ -268,7 +268,7 @@ impl<'s> Search<'s> {
         // Cap the second search, which can be endless if `Hash` omits a harmless counter.
         let states_max = states.saturating_mul(10).max(200_000);
         let is_trusted = space.spec.checks.hash != HashTrust::Sampled && !space.mode.by_debug;
-        let finding = space.finding(&space.ledger(), self.first.is_cut());
+        let finding = space.finding(&space.findings(), self.first.is_cut());
         let (ending, unconfirmed) = match finding {
             Finding::Other(ending) => (Some(ending), None),
             Finding::Violation(claim) => match space.replay(&claim, !is_trusted, states_max) {
@@ -333,7 +333,7 @@ impl<'s> Search<'s> {
 /// Returns the ending of a finished search, when no further search will follow.
 fn ending_of(search: &Levels<'_>) -> Ending {
     let space = &search.space;
-    let finding = space.finding(&space.ledger(), search.is_cut());
+    let finding = space.finding(&space.findings(), search.is_cut());
     match finding {
         Finding::Other(ending) => ending,
         Finding::Violation(claim) => space
@@ -354,7 +354,7 @@ const COMPARED: &str =
 /// Adds a search's counts and notes to its ending.
 fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
     let (space, Progress { states, transitions, depth }) = (&search.space, search.progress());
-    let (ledger, mut notes) = (space.ledger(), Vec::new());
+    let (findings, mut notes) = (space.findings(), Vec::new());
     let has_passed = matches!(ending, Ending::Holds | Ending::Vacuous { .. });
     if let Some(depth) = space.depth_max.filter(|_| search.is_cut()) {
         let is_open =
@@ -367,16 +367,16 @@ fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
             ending = Ending::Undecided { why: cut_at(depth) };
         }
     }
-    if has_passed && ledger.idle > 0 {
+    if has_passed && findings.idle > 0 {
         notes.push(format!(
             "states that are not final and have only steps that change nothing: {}; as in TLC, these are no deadlocks",
-            ledger.idle
+            findings.idle
         ));
     }
     let assumption = match space.spec.checks.hash {
         HashTrust::Exact => None,
         _ if space.mode.by_debug => Some(COMPARED),
-        HashTrust::Sampled => Some(if ledger.samples.is_partial { SAMPLED } else { COMPARED }),
+        HashTrust::Sampled => Some(if findings.samples.is_partial { SAMPLED } else { COMPARED }),
         HashTrust::Assumed => Some("assumes that states with the same `Hash` are equivalent"),
     };
     notes.extend(assumption.filter(|_| has_passed).map(str::to_owned));
@@ -385,19 +385,19 @@ fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
         transitions: whole(transitions),
         depth: depth + usize::from(search.has_deeper_states()),
         ending,
-        coverage: space.coverage(&ledger),
+        coverage: space.coverage(&findings),
         notes,
     }
 }
 
 impl Values<'_> {
-    fn coverage(&self, ledger: &Ledger) -> Vec<(&'static str, u64)> {
+    fn coverage(&self, findings: &Findings) -> Vec<(&'static str, u64)> {
         let mut kinds = BTreeMap::new();
-        for (kind, count) in &ledger.kinds {
+        for (kind, count) in &findings.kinds {
             *kinds.entry(kind.name()).or_default() += count;
         }
         let witnesses = &self.selection.witnesses;
-        let total = |column| ledger.witnessed.iter().skip(column).step_by(witnesses.len()).sum();
+        let total = |column| findings.witnessed.iter().skip(column).step_by(witnesses.len()).sum();
         let witnesses = witnesses.iter().enumerate().map(|(column, it)| (it.name, total(column)));
         kinds.into_iter().chain(witnesses).collect()
     }
@@ -405,11 +405,11 @@ impl Values<'_> {
     /// If the search merged different states, returns a description of their difference and whether
     /// a property or a step distinguishes them.
     fn merged_states(&self) -> Option<(String, bool)> {
-        let ledger = self.ledger();
+        let findings = self.findings();
         let state = |(from, action)| {
-            Some(self.spec.follow(&ledger.path(from, Some(action)), Mode::PLAIN)?.pop()?.1)
+            Some(self.spec.follow(&findings.path(from, Some(action)), Mode::PLAIN)?.pop()?.1)
         };
-        let pairs = ledger
+        let pairs = findings
             .samples
             .merges
             .iter()

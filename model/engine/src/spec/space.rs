@@ -5,8 +5,8 @@
 use super::Spec;
 use super::checks::{DEADLOCK, Demand, HashTrust, Selection};
 use super::coverage::Kind;
+use super::findings::{Findings, Violation};
 use super::graph::{Edge, OUTSIDE};
-use super::ledger::{Ledger, Violation};
 use super::merges::Sampler;
 use super::trails::Trail;
 use super::typed::{Culprit, JUDGING, Mode, Pile, Successors, Transition, Value};
@@ -36,7 +36,7 @@ pub(super) struct Values<'s> {
     /// Selects the states to compare by `Debug` output. `None` if states that share a fingerprint
     /// need not be compared.
     sampler: Option<Sampler>,
-    ledger: Mutex<Ledger>,
+    findings: Mutex<Findings>,
 }
 
 /// States that wait to be expanded.
@@ -58,7 +58,7 @@ struct Parent {
     number: Option<u32>,
     /// The end index of this state's transitions in the batch.
     end: usize,
-    /// See [`Ledger::marks`].
+    /// See [`Findings::marks`].
     marks: [u64; 2],
 }
 
@@ -68,7 +68,7 @@ pub(super) struct Worker {
     found: Found,
     /// The new states that do not fill a chunk yet.
     open: Chunk,
-    /// The counts that this worker has not yet added to the shared `Ledger`.
+    /// The counts that this worker has not yet added to the shared `Findings`.
     kinds: FxHashMap<Kind, u64>,
     witnessed: Vec<u64>,
 }
@@ -82,11 +82,11 @@ impl<'s> Values<'s> {
     ) -> Self {
         let sampler =
             (spec.checks.hash == HashTrust::Sampled && !mode.by_debug).then(Sampler::default);
-        Self { spec, selection, mode, depth_max, sampler, ledger: Mutex::default() }
+        Self { spec, selection, mode, depth_max, sampler, findings: Mutex::default() }
     }
 
-    pub(super) fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().expect("no thread panics while it holds the ledger")
+    pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
+        self.findings.lock().expect("no thread panics while it holds the ledger")
     }
 
     fn chunk(&self) -> Chunk {
@@ -98,7 +98,7 @@ impl<'s> Values<'s> {
     }
 
     fn report(&self, violation: Violation, visit: &Visit<'_, Chunk>) {
-        self.ledger().violation.get_or_insert(violation);
+        self.findings().violation.get_or_insert(violation);
         visit.stop();
     }
 
@@ -164,7 +164,7 @@ impl<'s> Values<'s> {
                 digests.push((to, digest, (from, transition.action)));
             }
         }
-        let compared = &mut self.ledger().samples;
+        let compared = &mut self.findings().samples;
         compared.is_partial |= digests.len() < origins.len();
         for (to, digest, arrival) in digests {
             compared.add(to, digest, arrival);
@@ -187,7 +187,7 @@ impl<'s> Values<'s> {
         if is_stuck(steps) {
             self.report(Violation { property: DEADLOCK, from: Some(number), action: None }, visit);
         } else {
-            self.ledger().idle += 1;
+            self.findings().idle += 1;
         }
     }
 
@@ -227,23 +227,23 @@ impl<'s> Values<'s> {
         // An edge needs the number of its target. When building a graph, lock first, so that no
         // other thread sees a state as visited before it has a number.
         let has_graph = !self.selection.liveness.is_empty();
-        let early = has_graph.then(|| self.ledger());
+        let early = has_graph.then(|| self.findings());
         let fresh = visit.sift(found);
-        let mut ledger = early.unwrap_or_else(|| self.ledger());
-        let numbers = ledger.trails.count()..;
+        let mut findings = early.unwrap_or_else(|| self.findings());
+        let numbers = findings.trails.count()..;
         for (number, &at) in numbers.clone().zip(&fresh) {
             let (parent, transition) = origins[at];
-            ledger
+            findings
                 .trails
                 .push(Trail { parent: parent.unwrap_or(number), action: transition.action });
-            ledger.initial += u32::from(parent.is_none());
-            ledger.numbers.extend(transition.to.filter(|_| has_graph).map(|to| (to, number)));
+            findings.initial += u32::from(parent.is_none());
+            findings.numbers.extend(transition.to.filter(|_| has_graph).map(|to| (to, number)));
         }
         if has_graph {
-            self.add_edges(&mut ledger, parents, &batch.transitions);
+            self.add_edges(&mut findings, parents, &batch.transitions);
         }
-        ledger.tested |= batch.transitions.iter().fold(0, |bits, it| bits | it.tested);
-        drop(ledger);
+        findings.tested |= batch.transitions.iter().fold(0, |bits, it| bits | it.tested);
+        drop(findings);
         self.judge_steps(parents, &batch.transitions, visit);
         for (number, &at) in numbers.zip(&fresh) {
             let start = origins[at].1.start;
@@ -262,8 +262,8 @@ impl<'s> Values<'s> {
         found.clear();
     }
 
-    fn add_edges(&self, ledger: &mut Ledger, parents: &[Parent], transitions: &[Transition]) {
-        let Ledger { graph, numbers, marks, trails, .. } = ledger;
+    fn add_edges(&self, findings: &mut Findings, parents: &[Parent], transitions: &[Transition]) {
+        let Findings { graph, numbers, marks, trails, .. } = findings;
         marks.resize(trails.count() as usize, [0; 2]);
         let mut first = 0;
         for parent in parents {
@@ -300,12 +300,12 @@ impl<'s> Values<'s> {
 
     /// Checks that these transitions are consistent with a saved search: their targets are in the
     /// visited set, and they contain no violation that the search missed.
-    fn agrees(&self, ledger: &Ledger, out: &Successors, visited: &Visited) -> bool {
+    fn agrees(&self, findings: &Findings, out: &Successors, visited: &Visited) -> bool {
         let is_good = |state| self.selection.invariants.iter().all(|it| self.holds(state, it.0));
         let within = out.transitions.iter().filter_map(|it| Some((it.to?, it.broken)));
         within.enumerate().all(|(at, (to, broken))| {
             visited.contains(to)
-                && (ledger.violation.is_some() || broken == 0 && is_good(out.states.get(at)))
+                && (findings.violation.is_some() || broken == 0 && is_good(out.states.get(at)))
         })
     }
 
@@ -314,11 +314,11 @@ impl<'s> Values<'s> {
     /// replayed paths, and the paths to a sample of visited states.
     fn rebuild(
         &self,
-        ledger: &Ledger,
+        findings: &Findings,
         wanted: &[Vec<u32>],
         visited: &Visited,
     ) -> Option<Vec<Chunk>> {
-        let (model, trails) = (&self.spec.model, ledger.trails.all());
+        let (model, trails) = (&self.spec.model, findings.trails.all());
         let mut is_needed = vec![false; trails.len()];
         for &number in wanted.iter().flatten() {
             *is_needed.get_mut(number as usize)? = true;
@@ -335,7 +335,7 @@ impl<'s> Values<'s> {
                 Some((pile, start)) => model.expand(pile.get(0), *start, self.mode, &mut out),
                 None => model.inner.start(self.mode, &mut out),
             }
-            self.agrees(ledger, &out, visited).then_some(())?;
+            self.agrees(findings, &out, visited).then_some(())?;
             let mut within = out.transitions.drain(..).filter(|it| it.to.is_some()).enumerate();
             let (at, transition) = within.find(|it| it.1.action == trail.action)?;
             let mut pile = model.inner.pile();
@@ -399,7 +399,7 @@ impl Space for Values<'_> {
         if !worker.open.places.is_empty() {
             visit.next().put(std::mem::replace(&mut worker.open, self.chunk()));
         }
-        let Ledger { kinds, witnessed, .. } = &mut *self.ledger();
+        let Findings { kinds, witnessed, .. } = &mut *self.findings();
         for (kind, count) in worker.kinds.drain() {
             *kinds.entry(kind).or_default() += count;
         }
@@ -416,16 +416,16 @@ impl Space for Values<'_> {
     }
 
     fn is_violated(&self) -> bool {
-        self.ledger().violation.is_some()
+        self.findings().violation.is_some()
     }
 
     fn bytes(&self) -> usize {
-        self.ledger().bytes()
+        self.findings().bytes()
     }
 
     fn save(&self) -> Vec<u8> {
         let journal = self.spec.journal.as_ref().map(|it| it.write()).unwrap_or_default();
-        self.ledger().save(&journal)
+        self.findings().save(&journal)
     }
 
     fn save_chunk(chunk: &Chunk) -> Vec<u8> {
@@ -439,15 +439,15 @@ impl Space for Values<'_> {
         visited: &Visited,
     ) -> Result<Vec<Chunk>, Foreign> {
         let properties = [self.spec.all_properties(), vec![NO_PANIC, NO_PROPERTY_PANIC]].concat();
-        let (ledger, journal) = Ledger::load(saved, &properties).ok_or(Foreign::State)?;
+        let (findings, journal) = Findings::load(saved, &properties).ok_or(Foreign::State)?;
         if let Some(it) = &self.spec.journal {
             it.repeat(journal).map_err(Foreign::Journal)?;
         }
         let numbers =
             |bytes: &Vec<u8>| bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
         let wanted: Vec<_> = chunks.iter().map(numbers).collect();
-        let chunks = self.rebuild(&ledger, &wanted, visited).ok_or(Foreign::State)?;
-        *self.ledger() = ledger;
+        let chunks = self.rebuild(&findings, &wanted, visited).ok_or(Foreign::State)?;
+        *self.findings() = findings;
         Ok(chunks)
     }
 }

@@ -1,8 +1,8 @@
 //! The verdict of a finished search, and the replay of its counterexample without any reduction.
 
 use super::checks::{Demand, Liveness, NO_INITIAL_STATE};
+use super::findings::{Findings, Violation};
 use super::graph::Fate;
-use super::ledger::{Ledger, Violation};
 use super::narrate::Path;
 use super::space::Values;
 use super::typed::Mode;
@@ -35,24 +35,24 @@ pub(super) struct Claim {
 impl Values<'_> {
     /// Returns the finding of a search that has found a violation or visited every state. `is_cut`
     /// says whether the depth limit excluded any states.
-    pub(super) fn finding(&self, ledger: &Ledger, is_cut: bool) -> Finding {
-        if let Some(Violation { property, from, action }) = ledger.violation {
+    pub(super) fn finding(&self, findings: &Findings, is_cut: bool) -> Finding {
+        if let Some(Violation { property, from, action }) = findings.violation {
             return Finding::Violation(Claim {
                 property,
-                positions: ledger.path(from, action),
+                positions: findings.path(from, action),
                 stem: None,
             });
         }
-        if ledger.initial == 0 {
+        if findings.initial == 0 {
             let why = self.selection.unjudged.as_deref().unwrap_or(NO_INITIAL_STATE);
             return Finding::Other(Ending::Undecided { why: why.to_owned() });
         }
-        let mut missing = self.selection.missing(&ledger.witnessed);
-        let untested = self.selection.rules.iter().filter(|it| ledger.tested >> it.0 & 1 == 0);
+        let mut missing = self.selection.missing(&findings.witnessed);
+        let untested = self.selection.rules.iter().filter(|it| findings.tested >> it.0 & 1 == 0);
         missing.extend(untested.map(|it| it.1));
         let mut doubt = None;
         for (bit, liveness) in self.selection.liveness.iter().enumerate() {
-            match self.decide(ledger, (bit, liveness), is_cut) {
+            match self.decide(findings, (bit, liveness), is_cut) {
                 Ok(None) => missing.push(liveness.name),
                 Ok(Some(true)) => {}
                 Ok(Some(false)) => doubt = doubt.or(Some(leaves_bounds(liveness.name, is_cut))),
@@ -75,22 +75,25 @@ impl Values<'_> {
     /// suffice to show that it holds.
     fn decide(
         &self,
-        ledger: &Ledger,
+        findings: &Findings,
         (bit, liveness): (usize, &Liveness),
         is_cut: bool,
     ) -> Result<Option<bool>, Claim> {
         let Liveness { name: property, demand, to, needs_pending, .. } = *liveness;
-        let (graph, initial) = (&ledger.graph, ledger.initial);
-        let is_from = |state: u32| ledger.marks[state as usize][0] >> bit & 1 == 1;
-        let is_to = |state: u32| ledger.marks[state as usize][1] >> bit & 1 == 1;
-        let count = if demand == Demand::Eventually { initial } else { ledger.trails.count() };
+        let (graph, initial) = (&findings.graph, findings.initial);
+        let is_from = |state: u32| findings.marks[state as usize][0] >> bit & 1 == 1;
+        let is_to = |state: u32| findings.marks[state as usize][1] >> bit & 1 == 1;
+        let count = if demand == Demand::Eventually { initial } else { findings.trails.count() };
         if needs_pending && !(0..count).any(|it| is_from(it) && !is_to(it)) {
             return Ok(None);
         }
         let fate = match demand {
             Demand::Reachable => {
-                let claim =
-                    |trap| Claim { property, positions: ledger.path(Some(trap), None), stem: None };
+                let claim = |trap| Claim {
+                    property,
+                    positions: findings.path(Some(trap), None),
+                    stem: None,
+                };
                 let Some(trap) = graph.trap(&is_from, &is_to).map(claim) else {
                     return Ok(Some(true));
                 };
@@ -105,7 +108,7 @@ impl Values<'_> {
                     .map(claim)
                     .map_or(Ok(Some(false)), Err);
             }
-            Demand::Implements => match self.spec.owed(to, ledger) {
+            Demand::Implements => match self.spec.owed(to, findings) {
                 owed if owed.is_empty() => return Ok(None),
                 owed => owed.fate(graph, initial),
             },
@@ -118,7 +121,7 @@ impl Values<'_> {
             Fate::Leaves => Ok(Some(false)),
             Fate::Fails(lasso) => {
                 let positions =
-                    [&[ledger.trails.get(lasso.start).action], &lasso.stem[..], &lasso.cycle]
+                    [&[findings.trails.get(lasso.start).action], &lasso.stem[..], &lasso.cycle]
                         .concat();
                 Err(Claim { property, positions, stem: Some(lasso.stem.len()) })
             }
@@ -162,7 +165,7 @@ impl Values<'_> {
             return false;
         }
         // Without symmetry or merged states, the search already explored the unreduced graph.
-        if !self.mode.symmetry && self.ledger().samples.merges.is_empty() {
+        if !self.mode.symmetry && self.findings().samples.merges.is_empty() {
             return true;
         }
         let states_max = if mode.by_debug { states_max } else { usize::MAX };

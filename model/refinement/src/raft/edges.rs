@@ -83,20 +83,20 @@ impl Subject for Edges {
         let Some(next) = self.world.successor(state, action) else { return Ok(None) };
         let (mut run, nodes) = (run.clone(), self.world.nodes_of(state));
         let environment = (self.world.protocol(), self.world.fsync_of(state, action));
-        for (id, stimulus) in self.world.stimuli(state, action) {
+        for (id, node_event) in self.world.node_events(state, action) {
             node::step(
                 (&mut self.mapping, &mut run),
                 environment,
                 nodes[usize::from(id.0)],
-                &stimulus,
+                &node_event,
             )?;
         }
         Ok(Some((next, run)))
     }
 
     fn describe(&self, (state, _): &Self::State, action: &Action) -> String {
-        let stimuli = self.world.stimuli(state, action).into_iter();
-        stimuli
+        let node_events = self.world.node_events(state, action).into_iter();
+        node_events
             .map(|(id, it)| node::describe(self.world.protocol(), id, &it))
             .collect::<Vec<_>>()
             .join("; ")

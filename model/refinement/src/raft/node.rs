@@ -6,7 +6,7 @@ use anyhow::Result;
 use ringleader_checker::group::GroupProtocol;
 use ringleader_core::ids::{LogEnd, ReplicaId};
 use ringleader_core::machine::Input;
-use ringleader_world::node::{Call, Fsync, Node, Outbox, Stimulus};
+use ringleader_world::node::{Call, Fsync, Node, NodeEvent, Outbox};
 use ringleader_world::protocol::Protocol;
 
 pub(super) fn mapping_for(protocol: &GroupProtocol) -> Mapping {
@@ -18,9 +18,9 @@ pub(super) fn step(
     (mapping, run): (&mut Mapping, &mut Run),
     (protocol, fsync): (&GroupProtocol, Fsync),
     node: &Node<GroupProtocol>,
-    stimulus: &Stimulus<GroupProtocol>,
+    node_event: &NodeEvent<GroupProtocol>,
 ) -> Result<(Node<GroupProtocol>, Outbox<GroupProtocol>)> {
-    let (after, outbox, calls) = node.after_in_full(protocol, stimulus, fsync);
+    let (after, outbox, calls) = node.after_in_full(protocol, node_event, fsync);
     // Evaluate the lease by the node's actual clock, even if the machine was given a stale reading.
     let mut turn = mapping.turn(run, node.id, Memory::of(&after.machine, after.now()));
     for call in calls {
@@ -42,20 +42,20 @@ pub(super) fn step(
 pub(super) fn describe(
     protocol: &GroupProtocol,
     id: ReplicaId,
-    stimulus: &Stimulus<GroupProtocol>,
+    node_event: &NodeEvent<GroupProtocol>,
 ) -> String {
-    let what = match stimulus {
-        Stimulus::Deliver { from, message } => {
+    let what = match node_event {
+        NodeEvent::Deliver { from, message } => {
             format!("from {}: {}", from.0, protocol.describe_message(message))
         }
-        Stimulus::Persist => "its oldest write becomes durable".to_owned(),
-        Stimulus::Crash => "crashes and restarts".to_owned(),
-        Stimulus::Pass(_) => "time passes".to_owned(),
-        Stimulus::Pause => "is paused".to_owned(),
-        Stimulus::Cut(_) => "loses links".to_owned(),
-        Stimulus::Chore(chore) => protocol.describe_chore(*chore),
-        Stimulus::Fire(timer) => protocol.describe_timer(*timer),
-        Stimulus::Request { request, .. } => protocol.describe_request(request),
+        NodeEvent::Persist => "its oldest write becomes durable".to_owned(),
+        NodeEvent::Crash => "crashes and restarts".to_owned(),
+        NodeEvent::Pass(_) => "time passes".to_owned(),
+        NodeEvent::Pause => "is paused".to_owned(),
+        NodeEvent::Cut(_) => "loses links".to_owned(),
+        NodeEvent::Chore(chore) => protocol.describe_chore(*chore),
+        NodeEvent::Fire(timer) => protocol.describe_timer(*timer),
+        NodeEvent::Request { request, .. } => protocol.describe_request(request),
     };
     format!("replica {}: {what}", id.0)
 }

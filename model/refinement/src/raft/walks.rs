@@ -14,7 +14,7 @@ use ringleader_core::group::{
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_engine::search::random::Random;
 use ringleader_world::clock::Clocks;
-use ringleader_world::node::{Fsync, Node, Stimulus};
+use ringleader_world::node::{Fsync, Node, NodeEvent};
 use ringleader_world::protocol::Protocol;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -138,7 +138,7 @@ struct Cluster {
 struct Step {
     /// The events of the step. There is one event for a single node, or one for every node if time
     /// passes.
-    stimuli: Vec<(ReplicaId, Stimulus<GroupProtocol>)>,
+    node_events: Vec<(ReplicaId, NodeEvent<GroupProtocol>)>,
     /// The position of the message that the step removes from the network, if any.
     consumed: Option<usize>,
 }
@@ -169,17 +169,18 @@ impl Subject for Walker {
         if let Some(position) = step.consumed {
             next.network.remove(position);
         }
-        for (id, stimulus) in &step.stimuli {
+        for (id, node_event) in &step.node_events {
             let (abstraction, at) = ((&mut self.mapping, &mut next.run), usize::from(id.0));
             let (node, outbox) =
-                node::step(abstraction, (&self.protocol, FSYNC), &cluster.nodes[at], stimulus)?;
+                node::step(abstraction, (&self.protocol, FSYNC), &cluster.nodes[at], node_event)?;
             next.run.check_vote(*id, node.machine.vote())?;
             next.nodes[at] = Rc::new(node);
             let sent = outbox.sends.into_iter();
             next.network
                 .extend(sent.map(|(to, message)| Rc::new(Envelope { from: *id, to, message })));
-            if let Stimulus::Request { request: Request::Write(_) | Request::WriteAll(_), .. } =
-                stimulus
+            if let NodeEvent::Request {
+                request: Request::Write(_) | Request::WriteAll(_), ..
+            } = node_event
             {
                 next.ghost.commands += self.protocol.commands_together;
             }
@@ -189,7 +190,7 @@ impl Subject for Walker {
     }
 
     fn describe(&self, _: &Cluster, step: &Step) -> String {
-        let each = step.stimuli.iter().map(|(id, it)| node::describe(&self.protocol, *id, it));
+        let each = step.node_events.iter().map(|(id, it)| node::describe(&self.protocol, *id, it));
         each.collect::<Vec<_>>().join("; ")
     }
 
@@ -266,9 +267,9 @@ impl Schedule {
         let pass = |node: &Rc<Node<GroupProtocol>>| {
             let is_slow =
                 if self.has_worst_drift { node.machine.is_leader() } else { random.below(2) == 0 };
-            (node.id, Stimulus::Pass(Tick(if is_slow { 1 } else { 2 })))
+            (node.id, NodeEvent::Pass(Tick(if is_slow { 1 } else { 2 })))
         };
-        Step { stimuli: cluster.nodes.iter().map(pass).collect(), consumed: None }
+        Step { node_events: cluster.nodes.iter().map(pass).collect(), consumed: None }
     }
 
     /// Proposes a step, unless that step would wake the paused replica too early.
@@ -279,10 +280,11 @@ impl Schedule {
         random: &mut Random,
     ) -> Option<Step> {
         let step = self.propose(protocol, cluster, random)?;
-        match &step.stimuli[..] {
-            [(id, Stimulus::Pause)] => self.paused = Some(*id),
-            [(id, stimulus)] if self.paused == Some(*id) => {
-                let is_read = matches!(stimulus, Stimulus::Request { request: Request::Read, .. });
+        match &step.node_events[..] {
+            [(id, NodeEvent::Pause)] => self.paused = Some(*id),
+            [(id, node_event)] if self.paused == Some(*id) => {
+                let is_read =
+                    matches!(node_event, NodeEvent::Request { request: Request::Read, .. });
                 self.paused.take_if(|_| is_read && random.below(3) == 0)?;
             }
             _ => {}
@@ -298,7 +300,7 @@ impl Schedule {
     ) -> Option<Step> {
         let nodes = || cluster.nodes.iter();
         let kind = self.kinds[random.below(self.kinds.len())];
-        let (node, stimulus) = match kind {
+        let (node, node_event) = match kind {
             Kind::Deliver | Kind::Repeat => {
                 let is_linked =
                     |it: &Envelope| self.side >> it.from.0 & 1 == self.side >> it.to.0 & 1;
@@ -306,18 +308,18 @@ impl Schedule {
                     random,
                     cluster.network.iter().enumerate().filter(|it| is_linked(it.1)),
                 )?;
-                let stimulus =
-                    Stimulus::Deliver { from: envelope.from, message: envelope.message.clone() };
+                let node_event =
+                    NodeEvent::Deliver { from: envelope.from, message: envelope.message.clone() };
                 let consumed = matches!(kind, Kind::Deliver).then_some(at);
-                return Some(Step { stimuli: vec![(envelope.to, stimulus)], consumed });
+                return Some(Step { node_events: vec![(envelope.to, node_event)], consumed });
             }
             Kind::Persist => {
-                (one_of(random, nodes().filter(|it| !it.pending.is_empty()))?, Stimulus::Persist)
+                (one_of(random, nodes().filter(|it| !it.pending.is_empty()))?, NodeEvent::Persist)
             }
             Kind::Election => {
                 let is_armed =
                     |node: &&Rc<Node<GroupProtocol>>| node.armed().any(|it| it == Timer::Election);
-                (one_of(random, nodes().filter(is_armed))?, Stimulus::Fire(Timer::Election))
+                (one_of(random, nodes().filter(is_armed))?, NodeEvent::Fire(Timer::Election))
             }
             Kind::LeaderTimer => {
                 let leader = one_of(random, nodes().filter(|it| it.machine.is_leader()))?;
@@ -325,7 +327,7 @@ impl Schedule {
                 let is_any = random.below(5) == 0;
                 (
                     leader,
-                    Stimulus::Fire(one_of(
+                    NodeEvent::Fire(one_of(
                         random,
                         leader.armed().filter(|it| is_any || *it == Timer::Heartbeat),
                     )?),
@@ -340,30 +342,30 @@ impl Schedule {
                 let (id, request) =
                     one_of(random, requests.filter(|it| is_any || is_write(&it.1)))?;
                 let id = if is_write(&request) { id } else { self.new_id() };
-                (leader, Stimulus::Request { id, request })
+                (leader, NodeEvent::Request { id, request })
             }
             Kind::Read => {
                 let leader = one_of(random, nodes().filter(|it| it.machine.is_leader()))?;
-                (leader, Stimulus::Request { id: self.new_id(), request: Request::Read })
+                (leader, NodeEvent::Request { id: self.new_id(), request: Request::Read })
             }
             Kind::Pause => {
                 let has_lease = |it: &&Rc<Node<GroupProtocol>>| it.machine.holds_lease(it.now());
                 let leaders = nodes().filter(|it| self.paused.is_none() && it.may_pause());
-                (one_of(random, leaders.filter(has_lease))?, Stimulus::Pause)
+                (one_of(random, leaders.filter(has_lease))?, NodeEvent::Pause)
             }
             Kind::Chore => {
                 let node = one_of(random, nodes())?;
-                (node, Stimulus::Chore(one_of(random, protocol.chores(node))?))
+                (node, NodeEvent::Chore(one_of(random, protocol.chores(node))?))
             }
             Kind::Time if protocol.time.clocks == Clocks::Off => return None,
             Kind::Time => return Some(self.pass_time(cluster, random)),
-            Kind::Crash => (one_of(random, nodes())?, Stimulus::Crash),
+            Kind::Crash => (one_of(random, nodes())?, NodeEvent::Crash),
             Kind::Partition => {
                 self.side = if self.side == 0 { random.below(1 << protocol.replicas) } else { 0 };
                 return None;
             }
         };
-        Some(Step { stimuli: vec![(node.id, stimulus)], consumed: None })
+        Some(Step { node_events: vec![(node.id, node_event)], consumed: None })
     }
 }
 

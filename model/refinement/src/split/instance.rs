@@ -2,7 +2,7 @@
 
 use super::PROTOCOL;
 use anyhow::{Context, Result};
-use ringleader_core::host::{Birth, GroupId, Member};
+use ringleader_core::host::{GroupId, InitialConfig, Member};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Epoch};
 use ringleader_proof::Structure;
@@ -39,12 +39,12 @@ pub(super) fn index(element: u64) -> usize {
 
 /// Returns, for each node, the serial number of its storage replica among these members, or 0 if it
 /// has none.
-pub(super) fn seats(members: &[Member]) -> [u64; NODES] {
-    let mut seats = [0; NODES];
+pub(super) fn peer_ids(members: &[Member]) -> [u64; NODES] {
+    let mut peer_ids = [0; NODES];
     for member in members.iter().filter(|it| !it.is_log_replica()) {
-        seats[index(node((member.node, member.store)))] = member.serial;
+        peer_ids[index(node((member.node, member.store)))] = member.serial;
     }
-    seats
+    peer_ids
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,18 +53,22 @@ pub(super) struct Order {
     child: u64,
     cut: u64,
     epoch: u64,
-    pub(super) seats: [u64; NODES],
+    pub(super) peer_ids: [u64; NODES],
 }
 
 impl Order {
-    pub(super) fn new(parent: GroupId, (epoch, cut): (Epoch, Token), birth: &Birth) -> Self {
-        let seats = seats(&birth.roster.members);
+    pub(super) fn new(
+        parent: GroupId,
+        (epoch, cut): (Epoch, Token),
+        initial_config: &InitialConfig,
+    ) -> Self {
+        let peer_ids = peer_ids(&initial_config.roster.members);
         Self {
             parent: group(parent),
-            child: group(birth.group),
+            child: group(initial_config.group),
             cut: key(cut.0),
             epoch: epoch.0,
-            seats,
+            peer_ids,
         }
     }
 }
@@ -81,8 +85,13 @@ impl Instance {
     pub(super) fn new(first_serials: [u64; NODES]) -> Self {
         // A sort must not be empty, so start with a dummy order that is never given, for a group
         // that is never created.
-        let unused =
-            Order { parent: 0, child: Walk::SPLITS_MAX + 1, cut: 0, epoch: 0, seats: [0; NODES] };
+        let unused = Order {
+            parent: 0,
+            child: Walk::SPLITS_MAX + 1,
+            cut: 0,
+            epoch: 0,
+            peer_ids: [0; NODES],
+        };
         Self { first_serials, orders: vec![unused] }
     }
 
@@ -127,7 +136,7 @@ impl Structure for Instance {
             "cut" => order().cut,
             "old_epoch" => order().epoch,
             "new_epoch" => order().epoch + 1,
-            "seat" => order().seats[index(arguments[1])],
+            "seat" => order().peer_ids[index(arguments[1])],
             _ => panic!("the abstract split has no constant `{name}`"),
         }
     }

@@ -223,8 +223,8 @@ impl Turn<'_> {
         match *fact {
             Fact::Applied { group, ref view, ref command, ref effect, ref voters } => {
                 let order = match command {
-                    Some(Command::Split(epoch, cut, birth)) => {
-                        Some(Order::new(group, (*epoch, *cut), birth))
+                    Some(Command::Split(epoch, cut, initial_config)) => {
+                        Some(Order::new(group, (*epoch, *cut), initial_config))
                     }
                     Some(Command::Put(..) | Command::Snapshot(_)) | None => None,
                 };
@@ -266,7 +266,7 @@ impl Turn<'_> {
         let (node, group, position) =
             (self.node, entry.group, self.mapping.value("clock", &[]) + 1);
         Arc::make_mut(&mut self.mapping.positions).insert((group, entry.view.0), position);
-        let voters = instance::seats(entry.voters).map(|serial| serial != 0);
+        let voters = instance::peer_ids(entry.voters).map(|serial| serial != 0);
         for (member, votes) in (0..).zip(voters) {
             if self.mapping.is("is_voter", &[member, group]) != votes {
                 self.step("change_voter", &[member, group])?;
@@ -281,8 +281,8 @@ impl Turn<'_> {
             let known = self.mapping.instance.find(&order);
             let element =
                 known.map_or_else(|| Arc::make_mut(&mut self.mapping.instance).add(order), Ok)?;
-            let is_late =
-                !self.mapping.is("is_due", &[element]) && order.seats.map(|it| it != 0) == voters;
+            let is_late = !self.mapping.is("is_due", &[element])
+                && order.peer_ids.map(|it| it != 0) == voters;
             self.note(LATE_SPLIT, is_late);
             // A split may also be refused for other reasons, such as an empty half. It is then
             // committed as an entry without effect, so every replica must refuse it.

@@ -15,12 +15,12 @@ use stateright::{Model, Property};
 
 const HOME: usize = 0;
 
-/// The index of the user's backup in [`Ledger::jobs`]. `SYSTEM` is the index of the system backup.
+/// The index of the user's backup in [`BackupCatalog::jobs`]. `SYSTEM` is the index of the system backup.
 const USER: usize = 0;
 const SYSTEM: usize = 1;
 
 pub(super) fn spec() -> Spec {
-    Spec::new("backup-deletion", "whether a deletion can undo a backup, or lose a write that its system backup owes", Deletion { writes: 1, crashes: 2, mishaps: 1 })
+    Spec::new("backup-deletion", "whether a deletion can undo a backup, or lose a write that its system backup owes", Deletion { writes: 1, crashes: 2, failpoints: 1 })
         .subject("backups")
         .trigger("BACKUP-4", |_, state: &State| state.is_gone && state.request == Request::Confirmed)
         .trigger("BACKUP-5", |_, state: &State| state.is_gone && state.is_protected)
@@ -32,7 +32,7 @@ pub(super) fn spec() -> Spec {
 struct Deletion {
     writes: u8,
     crashes: u8,
-    mishaps: u8,
+    failpoints: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -57,7 +57,7 @@ enum Job {
 
 /// The backup catalog: the state that survives a crash of the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Ledger {
+struct BackupCatalog {
     has_recovery: bool,
     series: u8,
     stage: Stage,
@@ -95,7 +95,7 @@ struct State {
     groups: [Group; 2],
     is_guarded: bool,
     is_gone: bool,
-    ledger: Ledger,
+    backup_catalog: BackupCatalog,
     /// The parts of its current step that the coordinator has yet to carry out, in order.
     plan: Vec<Part>,
     /// The number of writes that the current round has sealed.
@@ -106,7 +106,7 @@ struct State {
     /// Whether the client was told that recovery is on, and has not switched it off.
     is_protected: bool,
     crashes: u8,
-    mishaps: u8,
+    failpoints: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,7 +126,7 @@ enum Action {
     Arrive(usize),
 }
 
-impl Ledger {
+impl BackupCatalog {
     fn wants_rounds(self) -> bool {
         self.has_recovery || self.jobs.contains(&Job::AwaitsRound)
     }
@@ -145,9 +145,9 @@ impl State {
 
     /// Returns the parts of the coordinator's next step. The list is empty if it has nothing to do.
     fn decide(&self) -> Vec<Part> {
-        let Ledger { series, stage, jobs, .. } = self.ledger;
+        let BackupCatalog { series, stage, jobs, .. } = self.backup_catalog;
         let is_running = jobs.iter().any(|it| matches!(it, Job::AwaitsRound | Job::Copying(_)));
-        match next_step(stage, self.ledger.wants_rounds(), is_running) {
+        match next_step(stage, self.backup_catalog.wants_rounds(), is_running) {
             Step::Advance => self.advance(),
             Step::BeginClosing => vec![Part::BeginClosing],
             Step::Close => {
@@ -159,7 +159,8 @@ impl State {
     }
 
     fn advance(&self) -> Vec<Part> {
-        let (Ledger { series, stage, jobs, has_recovery }, home) = (self.ledger, self.groups[HOME]);
+        let (BackupCatalog { series, stage, jobs, has_recovery }, home) =
+            (self.backup_catalog, self.groups[HOME]);
         let waiting = jobs.map(|it| it == Job::AwaitsRound);
         if self.is_gone {
             vec![Part::GiveUp]
@@ -210,28 +211,35 @@ impl State {
     }
 
     fn proceed(&mut self) {
-        let (part, ledger) = (self.plan.remove(0), &mut self.ledger);
+        let (part, backup_catalog) = (self.plan.remove(0), &mut self.backup_catalog);
         match part {
             Part::Seal(..) if self.is_gone => (self.plan, self.sealed) = (Vec::new(), 0),
             Part::Seal(at, _) => self.sealed += self.groups[at].writes,
             Part::Commit(waiting) => {
                 let held = std::mem::take(&mut self.sealed);
-                for (job, has_waited) in ledger.jobs.iter_mut().zip(waiting) {
+                for (job, has_waited) in backup_catalog.jobs.iter_mut().zip(waiting) {
                     if has_waited && *job == Job::AwaitsRound {
                         *job = Job::Copying(held);
                     }
                 }
             }
-            Part::BeginSeries => (ledger.series, ledger.stage) = (ledger.series + 1, Stage::Open),
-            Part::BeginClosing if !ledger.wants_rounds() => ledger.stage = Stage::Closing,
-            Part::BeginSystemBackup if ledger.has_recovery => {
-                (ledger.has_recovery, ledger.jobs[SYSTEM]) = (false, Job::AwaitsRound);
+            Part::BeginSeries => {
+                (backup_catalog.series, backup_catalog.stage) =
+                    (backup_catalog.series + 1, Stage::Open)
             }
-            Part::SetStage(stage) => ledger.stage = stage,
+            Part::BeginClosing if !backup_catalog.wants_rounds() => {
+                backup_catalog.stage = Stage::Closing
+            }
+            Part::BeginSystemBackup if backup_catalog.has_recovery => {
+                (backup_catalog.has_recovery, backup_catalog.jobs[SYSTEM]) =
+                    (false, Job::AwaitsRound);
+            }
+            Part::SetStage(stage) => backup_catalog.stage = stage,
             Part::GiveUp => {
-                ledger.has_recovery = false;
-                ledger.jobs =
-                    ledger.jobs.map(|it| if it == Job::AwaitsRound { Job::Failed } else { it });
+                backup_catalog.has_recovery = false;
+                backup_catalog.jobs = backup_catalog
+                    .jobs
+                    .map(|it| if it == Job::AwaitsRound { Job::Failed } else { it });
             }
             Part::Freeze(_)
             | Part::Close(..)
@@ -243,7 +251,7 @@ impl State {
     }
 
     fn answer(&mut self) {
-        let job = &mut self.ledger.jobs[USER];
+        let job = &mut self.backup_catalog.jobs[USER];
         let has_journal = self.groups[HOME].has_journal && !self.is_gone;
         if *job != Job::Failed && may_confirm(*job != Job::AwaitsRound, has_journal) {
             self.request = Request::Confirmed;
@@ -275,14 +283,19 @@ impl Model for Deletion {
                 groups: [Group { series, has_journal: has_recovery, ..Group::default() }; 2],
                 is_guarded: has_recovery,
                 is_gone: false,
-                ledger: Ledger { has_recovery, series, stage, jobs: [Job::Absent; 2] },
+                backup_catalog: BackupCatalog {
+                    has_recovery,
+                    series,
+                    stage,
+                    jobs: [Job::Absent; 2],
+                },
                 plan: Vec::new(),
                 sealed: 0,
                 late: Vec::new(),
                 request: Request::Unsent,
                 is_protected: has_recovery,
                 crashes: 0,
-                mishaps: 0,
+                failpoints: 0,
             }
         };
         vec![start(false), start(true)]
@@ -291,7 +304,7 @@ impl Model for Deletion {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let mut offer = |is_possible: bool, action| actions.extend(is_possible.then_some(action));
         let is_active = !state.is_gone && !state.groups[HOME].is_deleting;
-        let may_fail = state.mishaps < self.mishaps;
+        let may_fail = state.failpoints < self.failpoints;
         for (at, group) in state.groups.iter().enumerate() {
             let is_taken = !state.is_gone && takes_writes(group.freezes, group.is_deleting);
             offer(is_taken && state.writes() < self.writes, Action::Write(at));
@@ -304,11 +317,14 @@ impl Model for Deletion {
         offer(is_active, Action::DeleteTable);
         offer(state.plan.is_empty() && !state.decide().is_empty(), Action::Decide);
         offer(!state.plan.is_empty(), Action::Proceed);
-        for (at, job) in state.ledger.jobs.iter().enumerate() {
+        for (at, job) in state.backup_catalog.jobs.iter().enumerate() {
             offer(matches!(job, Job::Copying(_)), Action::Finish(at));
             offer(matches!(job, Job::Copying(_)) && may_fail, Action::Damage(at));
         }
-        offer(may_fail && state.plan.is_empty() && state.ledger.stage == Stage::Open, Action::Gap);
+        offer(
+            may_fail && state.plan.is_empty() && state.backup_catalog.stage == Stage::Open,
+            Action::Gap,
+        );
         offer(state.crashes < self.crashes && !state.plan.is_empty(), Action::Crash);
         actions.extend((0..state.late.len()).map(Action::Arrive));
     }
@@ -318,29 +334,31 @@ impl Model for Deletion {
         match action {
             Action::Write(at) => state.groups[at].writes += 1,
             Action::CreateBackup => {
-                (state.request, state.ledger.jobs[USER]) = (Request::Stored, Job::AwaitsRound);
+                (state.request, state.backup_catalog.jobs[USER]) =
+                    (Request::Stored, Job::AwaitsRound);
             }
             Action::Answer => state.answer(),
             Action::SwitchRecoveryOff => {
-                (state.is_protected, state.ledger.has_recovery) = (false, false);
+                (state.is_protected, state.backup_catalog.has_recovery) = (false, false);
             }
             Action::DeleteTable if state.is_guarded => state.groups[HOME].is_deleting = true,
             Action::DeleteTable => state.is_gone = true,
             Action::Decide => state.plan = state.decide(),
             Action::Proceed => state.proceed(),
             Action::Finish(at) => {
-                let Job::Copying(held) = state.ledger.jobs[at] else { return None };
-                state.ledger.jobs[at] = Job::Done(held);
+                let Job::Copying(held) = state.backup_catalog.jobs[at] else { return None };
+                state.backup_catalog.jobs[at] = Job::Done(held);
             }
             Action::Damage(at) => {
-                (state.mishaps, state.ledger.jobs[at]) = (state.mishaps + 1, Job::AwaitsRound);
+                (state.failpoints, state.backup_catalog.jobs[at]) =
+                    (state.failpoints + 1, Job::AwaitsRound);
                 if state.plan.is_empty() {
-                    state.ledger.break_off();
+                    state.backup_catalog.break_off();
                 }
             }
             Action::Gap => {
-                state.mishaps += 1;
-                state.ledger.break_off();
+                state.failpoints += 1;
+                state.backup_catalog.break_off();
             }
             Action::Crash => state.crash(),
             Action::Arrive(at) => {
@@ -354,18 +372,19 @@ impl Model for Deletion {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("BACKUP-4", |_, state: &State| {
-                state.request != Request::Confirmed || state.ledger.jobs[USER] != Job::Failed
+                state.request != Request::Confirmed
+                    || state.backup_catalog.jobs[USER] != Job::Failed
             }),
             Property::always("BACKUP-5", |_, state: &State| {
                 !(state.is_gone && state.is_protected)
-                    || state.ledger.jobs[SYSTEM] == Job::Done(state.writes())
+                    || state.backup_catalog.jobs[SYSTEM] == Job::Done(state.writes())
             }),
             Property::eventually("BACKUP-6", |_, state: &State| state.is_gone),
             Property::sometimes(
                 "a backup outlasts damage, a crash and its table",
                 |_, state: &State| {
-                    let is_done = matches!(state.ledger.jobs[USER], Job::Done(_));
-                    is_done && state.is_gone && state.crashes > 0 && state.mishaps > 0
+                    let is_done = matches!(state.backup_catalog.jobs[USER], Job::Done(_));
+                    is_done && state.is_gone && state.crashes > 0 && state.failpoints > 0
                 },
             ),
         ]

@@ -8,7 +8,7 @@
 
 use crate::Spec;
 use ringleader_core::clock::votes::{Moment, Role, Timekeeper, Vote, may_accept};
-use ringleader_core::clock::{Clock, DOUBT_MIN_MS};
+use ringleader_core::clock::{Clock, HOLD_DOWN_MIN_MS};
 use stateright::{Model, Property};
 
 const NODES: usize = 3;
@@ -17,7 +17,7 @@ const ERRORS_MS: [i64; 2] = [3_600_000, -3_600_000];
 
 /// The length of a wait. It exceeds both the time for which a clock step is held back and the
 /// hold-down period that follows.
-const WAIT_MS: i64 = DOUBT_MIN_MS;
+const WAIT_MS: i64 = HOLD_DOWN_MIN_MS;
 
 const COMPARISONS_MAX: u8 = 3;
 const WAITS_MAX: u8 = 1;
@@ -36,8 +36,8 @@ pub(super) fn spec() -> Spec {
         .trigger("CLOCK-7", |_, state| {
             state.wrong_since.is_none() && state.is_wrong.contains(&true)
         })
-        .trigger("CLOCK-8", |_, state| state.is_believed)
-        .trigger("CLOCK-8", |_, state| state.nodes.iter().any(|it| it.doubted_gap_ms() > 0))
+        .trigger("CLOCK-8", |_, state| state.is_accepted)
+        .trigger("CLOCK-8", |_, state| state.nodes.iter().any(|it| it.held_gap_ms() > 0))
         .trigger("CLOCK-9", |_, state| state.nodes.iter().any(Timekeeper::is_disputed))
         .trigger("CLOCK-10", |_, state| state.nodes.iter().any(Timekeeper::is_disputed))
         .build()
@@ -56,7 +56,7 @@ struct State {
     /// The time at which a majority of the machines first showed the error.
     wrong_since: Option<i64>,
     /// Whether the cluster has legitimately accepted the wrong time, so that data may expire by it.
-    is_believed: bool,
+    is_accepted: bool,
     /// The property that the last comparison has violated.
     broken: Option<&'static str>,
     comparisons: u8,
@@ -144,10 +144,10 @@ impl State {
         if self.wrong_since.is_none() && keeper.is_checked() && keeper.used() != Some(0) {
             self.broken = Some("CLOCK-7");
         }
-        if !self.is_believed && self.expires_early(&keeper, moment) {
-            let has_lasted = self.wrong_since.is_some_and(|it| self.now - it >= DOUBT_MIN_MS);
-            self.is_believed = has_lasted && self.is_majority_wrong();
-            self.broken = self.broken.or((!self.is_believed).then_some("CLOCK-8"));
+        if !self.is_accepted && self.expires_early(&keeper, moment) {
+            let has_lasted = self.wrong_since.is_some_and(|it| self.now - it >= HOLD_DOWN_MIN_MS);
+            self.is_accepted = has_lasted && self.is_majority_wrong();
+            self.broken = self.broken.or((!self.is_accepted).then_some("CLOCK-8"));
         }
     }
 
@@ -186,7 +186,7 @@ impl Model for Votes {
                 error,
                 is_wrong: [false; NODES],
                 wrong_since: None,
-                is_believed: false,
+                is_accepted: false,
                 broken: None,
                 comparisons: 0,
                 waits: 0,
@@ -250,7 +250,7 @@ impl Model for Votes {
                 }
                 // If the operator accepts the wrong time that most machines show, expiry by that
                 // time is not a violation.
-                next.is_believed |= own > 0 && state.is_majority_wrong();
+                next.is_accepted |= own > 0 && state.is_majority_wrong();
                 for node in 0..NODES {
                     next.nodes[node].accept(own, state.now, 0);
                     next.judge(node);
@@ -267,7 +267,7 @@ impl Model for Votes {
             Property::always("CLOCK-8", |_, state: &State| {
                 let is_careful = |it: (_, Timekeeper)| !state.expires_early(&it.1, state.moment(0));
                 state.broken != Some("CLOCK-8")
-                    && (state.is_believed || state.routers().all(is_careful))
+                    && (state.is_accepted || state.routers().all(is_careful))
             }),
             Property::always("CLOCK-9", |_, state: &State| state.broken != Some("CLOCK-9")),
             Property::always("CLOCK-10", |_, state: &State| {

@@ -8,11 +8,11 @@ pub(super) use disks::REPLICA_BYTES;
 use super::{Action, Budget, Control, Start};
 use placement::Placement;
 use ringleader_core::control::{
-    Agent, Copies, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, NodeState, Orders,
-    Phase, Planner, Policy, ReplicaReport, State, Step, Task,
+    Agent, Copies, Cut, Extent, GroupRecord, LeaderReport, NodeInfo, NodeState, Orders, Phase,
+    Planner, Policy, RangeReport, ReplicaReport, State, Step, Task,
 };
 use ringleader_core::group::{Change, Membership};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList, Registry};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::Token;
@@ -50,7 +50,7 @@ pub(super) struct Group {
     /// For each removed slot, the configuration that removed it.
     removed: BTreeMap<ReplicaId, u64>,
     /// The group's parent and its initial configuration, if it was forked from another group.
-    origin: Option<(GroupId, Birth)>,
+    origin: Option<(GroupId, InitialConfig)>,
     has_had_leader: bool,
     /// The load that the group puts on its leader's node, in percent.
     load: u32,
@@ -167,8 +167,8 @@ impl World {
         for ((number, placement), &load) in (0..).zip(&origin).zip(model.loads) {
             let member =
                 |(slot, &node): (u8, &NodeId)| Member::new(ReplicaId(slot), node, node.0 + 1, 1);
-            let roster = PeerList::new(1, (0..).zip(&placement.nodes).map(member).collect());
-            let mut group = Group::new(roster.membership(), Descriptor::WHOLE);
+            let peer_list = PeerList::new(1, (0..).zip(&placement.nodes).map(member).collect());
+            let mut group = Group::new(peer_list.membership(), Descriptor::WHOLE);
             (group.leader, group.has_had_leader, group.load) = (Some(placement.leader), true, load);
             let mut id = GroupId(GroupId::FIRST_PARTITION.0 + number);
             if model.start == Start::Home {
@@ -176,12 +176,13 @@ impl World {
                 group.deposed = Some((NodeId(2), group.log));
                 group.log.defines_table = true;
             } else {
-                let birth = Birth::new(id, roster.clone(), roster.membership());
+                let initial_config =
+                    InitialConfig::new(id, peer_list.clone(), peer_list.membership());
                 for node in nodes.values_mut() {
-                    node.registry.fork(&birth);
+                    node.registry.fork(&initial_config);
                 }
                 let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
-                planner.discover(id, GroupRecord::new(roster, Some(extent)));
+                planner.discover(id, GroupRecord::new(peer_list, Some(extent)));
             }
             group.log.term += 1;
             groups.insert(id, group);
@@ -383,9 +384,10 @@ impl World {
     fn replicate(&mut self, id: GroupId) {
         let mut group = self.groups[&id].clone();
         let running: Vec<NodeId> = self.nodes.keys().copied().filter(|&it| self.runs(it)).collect();
-        if let Some((parent, birth)) = &group.origin {
+        if let Some((parent, initial_config)) = &group.origin {
             for node in self.nodes.iter_mut().filter(|it| running.contains(it.0)).map(|it| it.1) {
-                let _ = node.registry.record(*parent).is_some() && node.registry.fork(birth);
+                let _ =
+                    node.registry.record(*parent).is_some() && node.registry.fork(initial_config);
             }
         }
         if !group.leader.is_some_and(|it| self.may_lead(id, it)) {
@@ -469,8 +471,8 @@ impl World {
         (group.leader == Some(node)).then_some(group.log).or(deposed)
     }
 
-    fn replica_report(&self, node: NodeId, id: GroupId, roster: u64) -> ReplicaReport {
-        let mut report = ReplicaReport::new(id, roster);
+    fn replica_report(&self, node: NodeId, id: GroupId, peer_list: u64) -> ReplicaReport {
+        let mut report = ReplicaReport::new(id, peer_list);
         let Some(group) = self.groups.get(&id) else { return report };
         report.committed_members = Some(LogIndex(group.known.get(&node).copied().unwrap_or(0)));
         let Some(log) = self.led_log(id, node) else { return report };
@@ -480,7 +482,7 @@ impl World {
         leader.last_child = log.last_child;
         leader.defined.extend(log.defines_table.then(|| (TABLE, None, String::new())));
         if let Some(owned) = log.owned.filter(|_| log.defines_table || !id.is_home()) {
-            let mut holding = Holding::new(Extent::new(TABLE, None, owned), REPLICA_BYTES, 0);
+            let mut holding = RangeReport::new(Extent::new(TABLE, None, owned), REPLICA_BYTES, 0);
             let cut = if id.is_home() { Cut::Detach } else { Cut::After(Token(7)) };
             let is_first = id == self.first_group()
                 && (log.last_child.is_none() || log.last_child == self.seen.replaced);
@@ -503,8 +505,8 @@ impl World {
             let Some(local) = self.nodes.get_mut(&node).filter(|_| runs) else { return };
             match step {
                 _ if !local.agent.admits(orders.revision, &step, leads) => {}
-                Step::Assign { roster, create, .. } => {
-                    let _ = local.registry.assign(id, &roster, create);
+                Step::Assign { roster: peer_list, create, .. } => {
+                    let _ = local.registry.assign(id, &peer_list, create);
                 }
                 // A leader that tries to commit learns that it is deposed.
                 _ if !may_commit => {
@@ -524,7 +526,9 @@ impl World {
                         });
                     }
                 }
-                Step::Fork { extent, cut, birth, .. } => self.fork(id, &extent, cut, birth),
+                Step::Fork { extent, cut, birth: initial_config, .. } => {
+                    self.fork(id, &extent, cut, initial_config)
+                }
                 _ => unreachable!("the model knows every step"),
             }
         }
@@ -549,18 +553,21 @@ impl World {
         }
     }
 
-    fn fork(&mut self, id: GroupId, extent: &Extent, cut: Cut, birth: Birth) {
+    fn fork(&mut self, id: GroupId, extent: &Extent, cut: Cut, initial_config: InitialConfig) {
         let Some(Group { log, .. }) = self.groups.get_mut(&id) else { return };
-        let Some(owned) = log.owned.filter(|_| birth.is_allowed_under(log.members)) else { return };
+        let Some(owned) = log.owned.filter(|_| initial_config.is_allowed_under(log.members)) else {
+            return;
+        };
         let (left, right) = if let Cut::After(at) = cut {
             let Ok((left, right)) = owned.split(extent.descriptor.epoch, at) else { return };
             (Some(left), right)
         } else {
             (None, owned)
         };
-        (log.owned, log.last_child) = (left, Some(birth.group));
-        let (child, group) = (birth.group, Group::new(birth.roster.membership(), right));
-        self.groups.insert(child, Group { origin: Some((id, birth)), ..group });
+        (log.owned, log.last_child) = (left, Some(initial_config.group));
+        let (child, group) =
+            (initial_config.group, Group::new(initial_config.roster.membership(), right));
+        self.groups.insert(child, Group { origin: Some((id, initial_config)), ..group });
     }
 
     /// Checks `CONTROL-1`: no two plans share a revision, and no node holds a peer list that is

@@ -5,7 +5,7 @@
 //! checks the membership fence.
 
 use ringleader_core::group::Membership;
-use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Epoch};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub enum Command {
     /// Writes an item.
     Put(Token, Value),
     /// Splits the partition after a token, provided that the partition is still in this epoch.
-    Split(Epoch, Token, Arc<Birth>),
+    Split(Epoch, Token, Arc<InitialConfig>),
     /// The only part of a snapshot.
     Snapshot(Arc<Content>),
 }
@@ -54,7 +54,7 @@ pub enum Applied {
     Written(Token, Value),
     /// The entry split the partition. The fields are the new child's initial configuration and
     /// content.
-    Forked(Arc<Birth>, Content),
+    Forked(Arc<InitialConfig>, Content),
     /// The entry had no effect.
     Refused,
 }
@@ -77,14 +77,16 @@ impl Content {
                 self.items.insert(*token, *value);
                 Applied::Written(*token, *value)
             }
-            Command::Split(epoch, last, birth) if birth.is_allowed_under(members) => {
+            Command::Split(epoch, last, initial_config)
+                if initial_config.is_allowed_under(members) =>
+            {
                 let halves = self.descriptor.map(|descriptor| descriptor.split(*epoch, *last));
                 let Some(Ok((left, right))) = halves else { return Applied::Refused };
                 let items = self.items.extract_if(.., |token, _| right.owns(*token)).collect();
                 self.descriptor = Some(left);
-                self.children.push((right, birth.group));
+                self.children.push((right, initial_config.group));
                 let child = Self { descriptor: Some(right), items, children: Vec::new() };
-                Applied::Forked(Arc::clone(birth), child)
+                Applied::Forked(Arc::clone(initial_config), child)
             }
             Command::Put(..) | Command::Split(..) | Command::Snapshot(_) => Applied::Refused,
         }

@@ -7,7 +7,7 @@ use super::node::Node;
 use super::world::{CONTROL, Packet, Partitions, STORE, leader};
 use crate::cluster::State;
 use ringleader_core::group::{Change, Group, Membership};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) enum Step {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Control {
-    pub(super) rosters: BTreeMap<GroupId, PeerList>,
+    pub(super) peer_lists: BTreeMap<GroupId, PeerList>,
     /// The parent of each forked group.
     pub(super) parents: BTreeMap<GroupId, GroupId>,
     /// The remaining steps of each plan. Plans run concurrently.
@@ -81,16 +81,16 @@ pub(super) fn observe(state: &mut World) {
 /// Returns whether the control plane would take this step now.
 pub(super) fn is_due(state: &World, step: Step) -> bool {
     let Some((_, raft)) = settled_leader(state, step.group()) else { return false };
-    let roster = &state.nodes.control.rosters[&step.group()];
+    let peer_list = &state.nodes.control.peer_lists[&step.group()];
     match step {
-        Step::Split(_, _, child) => !state.nodes.control.rosters.contains_key(&child),
+        Step::Split(_, _, child) => !state.nodes.control.peer_lists.contains_key(&child),
         Step::Change(..) => raft.learner().is_none(),
         // Enforce `ROSTER-2` before a slot is filled. The rule matters only once a member has left.
         Step::List(group, ..) => {
-            roster.version == 1
-                || roster.members.iter().all(|member| {
+            peer_list.version == 1
+                || peer_list.members.iter().all(|member| {
                     state.nodes.on(member.node).replicas.get(&group).is_some_and(|it| {
-                        it.record.roster == *roster
+                        it.record.roster == *peer_list
                             && it.raft.group.commit() >= raft.members_index()
                     })
                 })
@@ -110,11 +110,15 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
 
 /// Returns the initial configuration of a child, placed on the voters of a parent with this peer
 /// list and configuration.
-pub(super) fn birth(child: GroupId, roster: &PeerList, members: Membership) -> Arc<Birth> {
-    let voters = roster.members.iter().filter(|it| members.voters.contains(it.slot));
+pub(super) fn initial_config(
+    child: GroupId,
+    peer_list: &PeerList,
+    members: Membership,
+) -> Arc<InitialConfig> {
+    let voters = peer_list.members.iter().filter(|it| members.voters.contains(it.slot));
     let founders =
         voters.zip(1..).map(|(it, serial)| Member::new(it.slot, it.node, it.store, serial));
-    Arc::new(Birth::new(child, PeerList::new(1, founders.collect()), members))
+    Arc::new(InitialConfig::new(child, PeerList::new(1, founders.collect()), members))
 }
 
 /// Sends the orders of a step that is due.
@@ -122,8 +126,8 @@ pub(super) fn order(state: &mut World, step: Step) {
     let group = step.group();
     let (to, raft) = leader(state, group).expect("the step is due");
     let (term, members) = (raft.term(), raft.members());
-    let before = state.nodes.control.rosters[&group].clone();
-    let mut roster = PeerList::new(before.version + 1, before.members.clone());
+    let before = state.nodes.control.peer_lists[&group].clone();
+    let mut peer_list = PeerList::new(before.version + 1, before.members.clone());
     match step {
         Step::Split(_, last, child) => {
             let descriptor = state.nodes.all[usize::from(to)].live.views[&group].1.descriptor;
@@ -131,19 +135,19 @@ pub(super) fn order(state: &mut World, step: Step) {
             // A retry uses a different split point, as it would if the load had shifted.
             let last =
                 last + u128::from(std::mem::replace(&mut state.nodes.control.is_retry, true));
-            let split = Command::Split(epoch, Token(last), birth(child, &before, members));
+            let split = Command::Split(epoch, Token(last), initial_config(child, &before, members));
             return state.network.send(CONTROL, to, Packet::Propose(group, split));
         }
         Step::Change(_, change) => {
             return state.network.send(CONTROL, to, Packet::Change(group, term, change));
         }
         Step::List(_, node, slot) => {
-            let serial = FIRST_ADDED + roster.version;
-            roster.members.push(Member::new(slot, NodeId(node.into()), STORE, serial));
+            let serial = FIRST_ADDED + peer_list.version;
+            peer_list.members.push(Member::new(slot, NodeId(node.into()), STORE, serial));
         }
-        Step::Unlist(_, slot) => roster.members.retain(|member| member.slot != slot),
+        Step::Unlist(_, slot) => peer_list.members.retain(|member| member.slot != slot),
     }
-    state.nodes.control.rosters.insert(group, roster);
+    state.nodes.control.peer_lists.insert(group, peer_list);
     for node in state.nodes.ids() {
         if lacks_peer_list(state, node, group) {
             send_peer_list(state, node, group);
@@ -154,10 +158,11 @@ pub(super) fn order(state: &mut World, step: Step) {
 /// Returns whether a node needs the group's latest peer list: it either lacks the replica that the
 /// list assigns to it, or has a replica with an older list.
 pub(super) fn lacks_peer_list(state: &World, id: u8, group: GroupId) -> bool {
-    let (roster, node) = (&state.nodes.control.rosters[&group], &state.nodes.all[usize::from(id)]);
+    let (peer_list, node) =
+        (&state.nodes.control.peer_lists[&group], &state.nodes.all[usize::from(id)]);
     match node.replicas.get(&group) {
-        Some(replica) => replica.record.roster.version < roster.version,
-        None => roster.on_node(NodeId(id.into())).is_some(),
+        Some(replica) => replica.record.roster.version < peer_list.version,
+        None => peer_list.on_node(NodeId(id.into())).is_some(),
     }
 }
 
@@ -165,14 +170,14 @@ pub(super) fn lacks_peer_list(state: &World, id: u8, group: GroupId) -> bool {
 /// that would give a slow fork time to finish first.
 pub(super) fn send_peer_list(state: &mut World, id: u8, group: GroupId) {
     let control = &*state.nodes.control;
-    let roster = control.rosters[&group].clone();
-    let member = roster.on_node(NodeId(id.into()));
+    let peer_list = control.peer_lists[&group].clone();
+    let member = peer_list.on_node(NodeId(id.into()));
     let is_forked = member.is_some_and(|it| it.serial < FIRST_ADDED && !it.is_log_replica());
     let parent = control.parents.get(&group).copied().filter(|_| is_forked);
     state.network.send(
         CONTROL,
         id,
-        Packet::Assign { group, roster, create: member.is_some(), parent },
+        Packet::Assign { group, peer_list, create: member.is_some(), parent },
     );
 }
 

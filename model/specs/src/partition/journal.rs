@@ -121,7 +121,7 @@ impl Nodes {
     fn fact_of(&self, output: &Output) -> Option<Fact> {
         Some(match *output {
             Output::Applied(group, ref view, ref command, (ref effect, members)) => {
-                let listed = self.control.rosters[&group].members.iter().copied();
+                let listed = self.control.peer_lists[&group].members.iter().copied();
                 let voters = listed.filter(|it| members.voters.contains(it.slot)).collect();
                 let (view, command, effect) = (view.clone(), command.clone(), effect.clone());
                 Fact::Applied { group, view, command, effect, voters }

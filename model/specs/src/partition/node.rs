@@ -10,7 +10,9 @@ use crate::cluster::{self, Raft, Shared};
 use ringleader_core::group::{
     AnnounceCommit, Ask, Config, Group, Membership, Message, Payload, Timing, Told, Trim,
 };
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerId, PeerList, Record, Registry};
+use ringleader_core::host::{
+    GroupId, InitialConfig, Member, NodeId, PeerId, PeerList, Record, Registry,
+};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Input};
 use ringleader_core::quorum::ReplicaSet;
@@ -159,24 +161,24 @@ impl Node {
         }
     }
 
-    pub(super) fn fork(&mut self, birth: &Birth, content: Content) {
-        if self.live.registry.fork(birth) {
+    pub(super) fn fork(&mut self, initial_config: &InitialConfig, content: Content) {
+        if self.live.registry.fork(initial_config) {
             let first_log =
-                self.live.registry.record(birth.group).map(Record::first_log::<Command>);
+                self.live.registry.record(initial_config.group).map(Record::first_log::<Command>);
             let applied = first_log.unwrap_or_default().log.last();
-            self.replicas.remove(&birth.group);
-            self.live.views.insert(birth.group, (applied, Arc::new(content)));
+            self.replicas.remove(&initial_config.group);
+            self.live.views.insert(initial_config.group, (applied, Arc::new(content)));
         }
     }
 
     pub(super) fn assign(
         &mut self,
         group: GroupId,
-        roster: &PeerList,
+        peer_list: &PeerList,
         create: bool,
         out: &mut Vec<Output>,
     ) {
-        let assigned = self.live.registry.assign(group, roster, create).unwrap_or_default();
+        let assigned = self.live.registry.assign(group, peer_list, create).unwrap_or_default();
         if assigned.removes {
             self.replicas.remove(&group);
             self.live.views.remove(&group);
@@ -185,7 +187,9 @@ impl Node {
         if assigned.creates {
             self.live.views.insert(group, View::default());
             let slot = self.live.registry.record(group).map(|it| it.seat.slot);
-            out.extend(slot.and_then(|it| roster.in_slot(it)).map(|it| Output::Created(group, it)));
+            out.extend(
+                slot.and_then(|it| peer_list.in_slot(it)).map(|it| Output::Created(group, it)),
+            );
         }
         if assigned.changes {
             self.flush(out);
@@ -252,9 +256,9 @@ impl Node {
         message: Message<Command>,
         out: &mut Vec<Output>,
     ) -> Option<Told> {
-        let Record { seat, roster, .. } = &*self.replicas[&group].record;
-        let holder = roster.in_slot(to)?;
-        let envelope = Envelope(group, *seat, holder.seat(), roster.version);
+        let Record { seat: peer_id, roster: peer_list, .. } = &*self.replicas[&group].record;
+        let holder = peer_list.in_slot(to)?;
+        let envelope = Envelope(group, *peer_id, holder.peer_id(), peer_list.version);
         out.push(Output::Send(holder.node, envelope, message));
         None
     }
@@ -314,8 +318,8 @@ impl Node {
             };
             let apply = |command| Arc::make_mut(&mut content).apply(command, members);
             let effect = command.as_ref().map_or(Applied::Refused, apply);
-            if let Applied::Forked(birth, child) = &effect {
-                self.fork(birth, child.clone());
+            if let Applied::Forked(initial_config, child) = &effect {
+                self.fork(initial_config, child.clone());
             }
             let is_written = matches!(effect, Applied::Written(..));
             out.push(Output::Applied(

@@ -99,7 +99,9 @@ impl Note {
                         super::Applied::Written(token, value) => {
                             format!("writes {value} to {}", token.0)
                         }
-                        super::Applied::Forked(birth, _) => format!("forks group {}", birth.group),
+                        super::Applied::Forked(initial_config, _) => {
+                            format!("forks group {}", initial_config.group)
+                        }
                         super::Applied::Refused => "is refused".to_owned(),
                     };
                     format!("entry {} of group {group} {effect}", index.0)
@@ -228,17 +230,17 @@ impl Observer {
         // The control plane bases each order on the state that it saw at the start, but a repeated
         // order uses a different split point.
         let order = leader(PARENT).filter(|_| self.orders < orders).map(|raft| {
-            let (roster, epoch) = (
-                &self.state.nodes.control.rosters[&PARENT],
+            let (peer_list, epoch) = (
+                &self.state.nodes.control.peer_lists[&PARENT],
                 ringleader_core::keyspace::Descriptor::WHOLE.epoch,
             );
-            let birth = control::birth(CHILD, roster, raft.members());
+            let initial_config = control::initial_config(CHILD, peer_list, raft.members());
             (
                 UNHEARD,
                 Call::Split(Command::Split(
                     epoch,
                     Token(LAST_KEPT - u128::from(self.orders)),
-                    birth,
+                    initial_config,
                 )),
             )
         });

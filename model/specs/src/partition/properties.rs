@@ -71,8 +71,8 @@ impl History {
     }
 }
 
-pub(super) fn on_started(state: &mut World, group: GroupId, seat: PeerId) {
-    let is_first = state.nodes.history.started.insert((group, seat.serial));
+pub(super) fn on_started(state: &mut World, group: GroupId, peer_id: PeerId) {
+    let is_first = state.nodes.history.started.insert((group, peer_id.serial));
     state.require("REGISTRY-1", is_first);
 }
 
@@ -96,14 +96,22 @@ pub(super) fn on_applied(
             let is_first = state.nodes.history.written.insert(value);
             state.require("LINEARIZABLE", is_first);
         }
-        Some((Applied::Forked(birth, child), members)) => {
+        Some((Applied::Forked(initial_config, child), members)) => {
             let control = &mut *state.nodes.control;
-            let parents = control.rosters[&group].members.iter();
+            let parents = control.peer_lists[&group].members.iter();
             let parents = parents.filter(|it| members.voters.contains(it.slot)).map(|it| it.node);
-            let has_same_nodes = parents.eq(birth.roster.members.iter().map(|it| it.node));
-            control.rosters.entry(birth.group).or_insert_with(|| birth.roster.clone());
-            control.parents.insert(birth.group, group);
-            state.nodes.history.states.entry(birth.group).or_insert_with(|| vec![Arc::new(child)]);
+            let has_same_nodes = parents.eq(initial_config.roster.members.iter().map(|it| it.node));
+            control
+                .peer_lists
+                .entry(initial_config.group)
+                .or_insert_with(|| initial_config.roster.clone());
+            control.parents.insert(initial_config.group, group);
+            state
+                .nodes
+                .history
+                .states
+                .entry(initial_config.group)
+                .or_insert_with(|| vec![Arc::new(child)]);
             state.require("SPLIT-2", has_same_nodes);
         }
         Some((Applied::Refused, _)) | None => {}
@@ -118,7 +126,7 @@ fn leaders_count_real_copies(state: &World) -> bool {
         leader.record.roster.members.iter().all(|member| {
             let matched = leader.raft.group.progress(member.slot).map(|it| it.matched);
             let holder = state.nodes.on(member.node).replicas.get(group);
-            let holder = holder.filter(|it| it.record.seat == member.seat());
+            let holder = holder.filter(|it| it.record.seat == member.peer_id());
             // A later leader may have truncated the holder's log.
             let holder = holder.filter(|it| it.raft.disk.term <= leader.raft.disk.term);
             holder.is_none_or(|it| matched <= Some(it.raft.disk.log.last()))
@@ -133,7 +141,7 @@ fn every_quorum_has_what_is_trimmed(state: &World) -> bool {
     let trimmed = replicas().map(|(_, it)| it.raft.disk.log.start().index).max();
     let lacking = replicas().filter(|(node, _)| Some(node.durable.views[&ROOT].0) < trimmed);
     let lacking: ReplicaSet = lacking.map(|(_, it)| it.record.seat.slot).collect();
-    !Quorum::Election.is_met(lacking, state.nodes.control.rosters[&ROOT].membership().voters)
+    !Quorum::Election.is_met(lacking, state.nodes.control.peer_lists[&ROOT].membership().voters)
 }
 
 /// Returns whether the goal of `PROGRESS-3` is reached: every client has finished, and every
@@ -142,7 +150,7 @@ pub(super) fn is_served(state: &World) -> bool {
     let works = |id: u8| state.network.is_connected(id) && state.nodes.wiped != Some(id);
     let is_whole = |group: GroupId| {
         let Some((_, leader)) = leader(state, group) else { return false };
-        let members = state.nodes.control.rosters[&group].members.iter();
+        let members = state.nodes.control.peer_lists[&group].members.iter();
         let mut voters =
             members.filter(|it| leader.voters().contains(it.slot) && works(column(it.node)));
         let is_current =

@@ -189,8 +189,8 @@ impl Walk {
     }
 
     fn control(&self, random: &mut Random) -> Option<Kind> {
-        let rosters = &self.state.nodes.control.rosters;
-        let (&group, roster) = pick(random, rosters)?;
+        let peer_lists = &self.state.nodes.control.peer_lists;
+        let (&group, peer_list) = pick(random, peer_lists)?;
         match random.below(12) {
             0 | 1 if self.groups <= Self::SPLITS_MAX => {
                 let (id, _) = leader(&self.state, group)?;
@@ -206,8 +206,8 @@ impl Walk {
             }
             2 if !self.tasks.contains_key(&group) => {
                 let node = pick(random, 0..NODES)?;
-                let storage = roster.membership().storage_voters();
-                let steps = match roster.on_node(NodeId(node.into())).map(|it| it.slot) {
+                let storage = peer_list.membership().storage_voters();
+                let steps = match peer_list.on_node(NodeId(node.into())).map(|it| it.slot) {
                     Some(slot) if storage.without(slot).size() < 2 => return None,
                     Some(slot) => {
                         [Step::Change(group, Change::Remove(slot)), Step::Unlist(group, slot)]

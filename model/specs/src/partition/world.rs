@@ -9,7 +9,7 @@ use super::node::{Envelope, Node, Options, Output};
 use super::properties::{self, History, Witness};
 use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
 use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, RequestId, Term, Tick};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Owners};
@@ -92,7 +92,7 @@ pub(super) fn name_of(column: u8) -> String {
 pub(super) enum Packet {
     Raft(Message<Command>, Envelope),
     PeerList(GroupId, PeerList),
-    Assign { group: GroupId, create: bool, parent: Option<GroupId>, roster: PeerList },
+    Assign { group: GroupId, create: bool, parent: Option<GroupId>, peer_list: PeerList },
     Propose(GroupId, Command),
     Change(GroupId, Term, Change),
 }
@@ -162,7 +162,7 @@ impl Partitions {
             Output::Send(to, envelope, message) => {
                 state.network.send(id, column(to), Packet::Raft(message, envelope));
             }
-            Output::Started(group, seat) => properties::on_started(state, group, seat),
+            Output::Started(group, peer_id) => properties::on_started(state, group, peer_id),
             Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
             Output::Applied(group, view, _, effect) => {
                 properties::on_applied(state, group, view, Some(effect));
@@ -319,8 +319,8 @@ impl Partitions {
         let Some(replica) = state.nodes.all[usize::from(to)].replicas.get(&group) else { return };
         let admission = replica.record.admit(NodeId(from.into()), sender, receiver, version);
         if admission.sends_roster {
-            let roster = replica.record.roster.clone();
-            state.network.send(to, from, Packet::PeerList(group, roster));
+            let peer_list = replica.record.roster.clone();
+            state.network.send(to, from, Packet::PeerList(group, peer_list));
         }
         if admission.delivers {
             Self::step(state, to, group, Input::Receive { from: sender.slot, message });
@@ -334,7 +334,7 @@ impl Partitions {
             let slot = if is_log { Member::FIRST_LOG_SLOT } else { ReplicaId(node) };
             Member::new(slot, NodeId(node.into()), STORE, u64::from(node) + 1)
         };
-        let roster = PeerList::new(1, (0..3).map(member).collect());
+        let peer_list = PeerList::new(1, (0..3).map(member).collect());
         let items = [10, 20, 30].map(|token| (Token(token), 0)).into();
         let content = Content { descriptor: Some(Descriptor::WHOLE), items, children: Vec::new() };
         let client = |script: &&'static [Operation]| Client {
@@ -352,12 +352,12 @@ impl Partitions {
             history: History::new(&content).into(),
             journal,
         });
-        state.nodes.control.rosters.insert(ROOT, roster.clone());
-        let birth = Birth::new(ROOT, roster, Membership::default());
+        state.nodes.control.peer_lists.insert(ROOT, peer_list.clone());
+        let initial_config = InitialConfig::new(ROOT, peer_list, Membership::default());
         for id in 0..3 {
             Self::on_node(&mut state, id, |node, out| {
-                node.fork(&birth, content.clone());
-                node.assign(ROOT, &birth.roster, true, out);
+                node.fork(&initial_config, content.clone());
+                node.assign(ROOT, &initial_config.roster, true, out);
                 node.flush(out);
             });
         }
@@ -392,7 +392,7 @@ impl Cluster for Partitions {
         let mut events = Vec::new();
         for id in state.nodes.ids() {
             events.extend(self.node_events(state, id).into_iter().map(|(kind, it)| (kind, id, it)));
-            let groups = state.nodes.control.rosters.keys().copied();
+            let groups = state.nodes.control.peer_lists.keys().copied();
             let lacking = groups.filter(|group| control::lacks_peer_list(state, id, *group));
             events.extend(lacking.map(|group| (Kind::Fair, CONTROL, Event::Remind(id, group))));
         }
@@ -450,16 +450,16 @@ impl Cluster for Partitions {
             Packet::Raft(message, envelope) => {
                 Self::on_message(state, (from, to), envelope, message);
             }
-            Packet::PeerList(group, roster) => {
+            Packet::PeerList(group, peer_list) => {
                 let ours = node.replicas.get(&group).map(|it| it.record.roster.clone());
-                if let Some(ours) = ours.filter(|ours| ours.version > roster.version) {
+                if let Some(ours) = ours.filter(|ours| ours.version > peer_list.version) {
                     state.network.send(to, from, Packet::PeerList(group, ours));
                 }
-                Self::on_node(state, to, |node, out| node.assign(group, &roster, false, out));
+                Self::on_node(state, to, |node, out| node.assign(group, &peer_list, false, out));
             }
-            Packet::Assign { group, roster, create, parent } => {
+            Packet::Assign { group, peer_list, create, parent } => {
                 let create = create && !control::awaits_fork(node, group, parent);
-                Self::on_node(state, to, |node, out| node.assign(group, &roster, create, out));
+                Self::on_node(state, to, |node, out| node.assign(group, &peer_list, create, out));
             }
             Packet::Propose(group, command) => {
                 Self::step(

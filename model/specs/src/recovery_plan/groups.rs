@@ -5,7 +5,7 @@ use ringleader_core::history::{Creations, Generation};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_core::keyspace::{Descriptor, Epoch};
-use ringleader_core::recovery::{self, Holding};
+use ringleader_core::recovery::{self, RangeReport};
 use std::collections::BTreeSet;
 
 pub(super) const HOME: GroupId = GroupId(0);
@@ -124,8 +124,8 @@ impl Group {
         Self { parts: vec![part], ..Self::default() }
     }
 
-    pub(super) fn surveyed(&self, id: GroupId) -> Holding<'static> {
-        let mut holding = Holding::default();
+    pub(super) fn surveyed(&self, id: GroupId) -> RangeReport<'static> {
+        let mut holding = RangeReport::default();
         holding.parts = self.parts.iter().map(|it| it.surveyed(id, &self.creations)).collect();
         holding.creations.clone_from(&self.creations);
         holding.is_rewound = self.is_rewound;

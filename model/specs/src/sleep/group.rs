@@ -139,10 +139,10 @@ impl Sleepers {
         id: u8,
         call: impl FnOnce(&mut Sleep, &Local<'_, ()>, &mut Vec<Output>) -> T,
     ) -> T {
-        let (node, roster) = (&mut state.nodes.all[usize::from(id)], PeerList::default());
+        let (node, peer_list) = (&mut state.nodes.all[usize::from(id)], PeerList::default());
         let mut outputs = Vec::new();
         let result =
-            call(&mut node.sleep, &Local::new(GROUP, &node.raft.group, &roster), &mut outputs);
+            call(&mut node.sleep, &Local::new(GROUP, &node.raft.group, &peer_list), &mut outputs);
         for output in outputs {
             match output {
                 Output::Send(to, _, notice) => {

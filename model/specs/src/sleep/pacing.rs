@@ -75,8 +75,8 @@ impl Model for Pacing {
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let State { mut sleep, mut starts, .. } = state.clone();
-        let (roster, mut out, mut append_waits) = (PeerList::default(), Vec::new(), false);
-        let local = |group| Local::new(group, &self.follower, &roster);
+        let (peer_list, mut out, mut append_waits) = (PeerList::default(), Vec::new(), false);
+        let local = |group| Local::new(group, &self.follower, &peer_list);
         let leaders = Sleep::new(self.limits, starts);
         match action {
             Action::Tick => sleep.tick(&mut out),

@@ -160,7 +160,7 @@ fn take<P: Protocol>(
     equality: Equality,
 ) -> Result<(), String> {
     let (protocol, kept) = (world.protocol(), world.nodes_of(next));
-    for (id, what) in world.stimuli(state, action) {
+    for (id, what) in world.node_events(state, action) {
         let at = usize::from(id.0);
         let (after, out, calls) =
             world.nodes_of(state)[at].after_in_full(protocol, &what, world.fsync_of(state, action));

@@ -9,7 +9,7 @@
 use super::audit::{STALE_WALKS_MAX, Taken, choose, repeat};
 use crate::report::counterexample::tell;
 use crate::world::clock::Clocks;
-use crate::world::node::{Node, Outbox, Stimulus};
+use crate::world::node::{Node, NodeEvent, Outbox};
 use crate::world::protocol::{Concern, Protocol};
 use crate::world::{Action, State, World};
 use ringleader_core::ids::{ReplicaId, Tick};
@@ -88,7 +88,7 @@ impl<P: Protocol> Walk<'_, P> {
     /// Returns a delivery action for each message that `action` sends in the current state.
     fn sent_by(&self, action: &Action) -> Vec<Action> {
         let Self { world, state, .. } = self;
-        let Some((id, what)) = world.stimulus(state, action) else { return Vec::new() };
+        let Some((id, what)) = world.node_event(state, action) else { return Vec::new() };
         let node = world.nodes_of(state)[usize::from(id.0)];
         self.deliveries(id.0, node.after(world.protocol(), &what, world.fsync_of(state, action)).1)
     }
@@ -110,7 +110,7 @@ impl<P: Protocol> Walk<'_, P> {
     /// do not matter. A few steps are not enough to test that claim.
     fn has_no_gist(&self, delivery: &Action) -> bool {
         let Self { world, state, .. } = self;
-        let Some((to, Stimulus::Deliver { from, message })) = world.stimulus(state, delivery)
+        let Some((to, NodeEvent::Deliver { from, message })) = world.node_event(state, delivery)
         else {
             return false;
         };

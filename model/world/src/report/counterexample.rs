@@ -1,6 +1,6 @@
 //! Converts a path of actions into a readable trace.
 
-use crate::world::node::{Node, Stimulus};
+use crate::world::node::{Node, NodeEvent};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
 use ringleader_engine::changes;
@@ -84,7 +84,7 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
         Ok(next) => next.unwrap_or_else(|| state.clone()),
         Err(panic) => return Step { notes: panic.notes(), ..step },
     };
-    let Some((id, stimulus)) = world.stimulus(state, action) else {
+    let Some((id, node_event)) = world.node_event(state, action) else {
         // Time changes every node. Skip the protocol's own node descriptions, whose changes would
         // mostly be remaining durations that the step already implies.
         for (before, after) in world.nodes_of(state).into_iter().zip(world.nodes_of(&next)) {
@@ -95,7 +95,7 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
     };
     let before = world.nodes_of(state)[usize::from(id.0)];
     let (after, out) =
-        match caught(|| before.after(protocol, &stimulus, world.fsync_of(state, action))) {
+        match caught(|| before.after(protocol, &node_event, world.fsync_of(state, action))) {
             Ok(result) => result,
             // This can panic even though `moved` did not, if the world skips steps that panic.
             Err(panic) => return Step { notes: panic.notes(), ..step },
@@ -141,36 +141,38 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
     let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
     if let Action::Pass(_) = action {
         let advance =
-            |(_, it)| if let Stimulus::Pass(time) = it { Some(time.0.to_string()) } else { None };
+            |(_, it)| if let NodeEvent::Pass(time) = it { Some(time.0.to_string()) } else { None };
         let advances: Vec<String> =
-            world.stimuli(state, action).into_iter().filter_map(advance).collect();
+            world.node_events(state, action).into_iter().filter_map(advance).collect();
         return step(0, None, format!("clocks + {}", advances.join(", ")));
     }
-    let Some((id, stimulus)) = world.stimulus(state, action) else {
+    let Some((id, node_event)) = world.node_event(state, action) else {
         return step(0, None, "every message is lost".to_owned());
     };
-    match stimulus {
-        Stimulus::Deliver { from, message } => {
+    match node_event {
+        NodeEvent::Deliver { from, message } => {
             let heard = if matches!(action, Action::Hear { .. }) { "hears: " } else { "" };
             let what = format!("{heard}{}", protocol.describe_message(&message));
             step(id.0, Some(from.0), what)
         }
-        Stimulus::Pass(_) => unreachable!("time passes for all nodes at once"),
-        Stimulus::Pause => step(id.0, None, "is paused: what happens next happens late".to_owned()),
-        Stimulus::Cut(_) if action.is_stop() => step(id.0, None, "stops for good".to_owned()),
-        Stimulus::Cut(_) if action.is_run_ahead() => {
+        NodeEvent::Pass(_) => unreachable!("time passes for all nodes at once"),
+        NodeEvent::Pause => {
+            step(id.0, None, "is paused: what happens next happens late".to_owned())
+        }
+        NodeEvent::Cut(_) if action.is_stop() => step(id.0, None, "stops for good".to_owned()),
+        NodeEvent::Cut(_) if action.is_run_ahead() => {
             step(id.0, None, format!("its clock runs ahead by {}", protocol.clocks().lead().0))
         }
-        Stimulus::Cut(from) => {
+        NodeEvent::Cut(from) => {
             let from: Vec<String> = from.iter().map(|id| id.0.to_string()).collect();
             let from = from.join(", ");
             step(id.0, None, format!("the links from {from} to here are cut"))
         }
-        Stimulus::Persist => step(id.0, None, PERSISTS.to_owned()),
-        Stimulus::Crash => step(id.0, None, "crashes and restarts".to_owned()),
-        Stimulus::Chore(chore) => step(id.0, None, protocol.describe_chore(chore)),
-        Stimulus::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),
-        Stimulus::Request { request, .. } => step(id.0, None, protocol.describe_request(&request)),
+        NodeEvent::Persist => step(id.0, None, PERSISTS.to_owned()),
+        NodeEvent::Crash => step(id.0, None, "crashes and restarts".to_owned()),
+        NodeEvent::Chore(chore) => step(id.0, None, protocol.describe_chore(chore)),
+        NodeEvent::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),
+        NodeEvent::Request { request, .. } => step(id.0, None, protocol.describe_request(&request)),
     }
 }
 

@@ -98,7 +98,7 @@ impl Fsync {
 
 /// An event that can happen to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Stimulus<P: Protocol> {
+pub enum NodeEvent<P: Protocol> {
     /// A message arrives.
     Deliver {
         /// The sender.
@@ -130,6 +130,10 @@ pub enum Stimulus<P: Protocol> {
         request: <M<P> as Machine>::Request,
     },
 }
+
+// The released name.
+#[doc(hidden)]
+pub use self::NodeEvent as Stimulus;
 
 /// A recorded call of a node's machine and its effects, so that another driver can repeat the call
 /// and compare the results.
@@ -443,7 +447,7 @@ impl<P: Protocol> Node<P> {
     /// Applies one event to the node, along with all its immediate local consequences. Returns the
     /// new node and the step's outputs.
     #[must_use]
-    pub fn after(&self, protocol: &P, what: &Stimulus<P>, fsync: Fsync) -> (Self, Outbox<P>) {
+    pub fn after(&self, protocol: &P, what: &NodeEvent<P>, fsync: Fsync) -> (Self, Outbox<P>) {
         let mut out = Outbox::default();
         (self.next(protocol, what, fsync, &mut out), out)
     }
@@ -453,7 +457,7 @@ impl<P: Protocol> Node<P> {
     pub fn after_noting(
         &self,
         protocol: &P,
-        what: &Stimulus<P>,
+        what: &NodeEvent<P>,
         fsync: Fsync,
     ) -> (Self, Vec<Call<P>>) {
         let (node, _, calls) = self.after_in_full(protocol, what, fsync);
@@ -466,7 +470,7 @@ impl<P: Protocol> Node<P> {
     pub fn after_in_full(
         &self,
         protocol: &P,
-        what: &Stimulus<P>,
+        what: &NodeEvent<P>,
         fsync: Fsync,
     ) -> (Self, Outbox<P>, Vec<Call<P>>) {
         let mut out = Outbox::noting();
@@ -475,27 +479,27 @@ impl<P: Protocol> Node<P> {
         (node, out, calls)
     }
 
-    fn next(&self, protocol: &P, what: &Stimulus<P>, fsync: Fsync, out: &mut Outbox<P>) -> Self {
+    fn next(&self, protocol: &P, what: &NodeEvent<P>, fsync: Fsync, out: &mut Outbox<P>) -> Self {
         let mut node = self.clone();
         match what {
-            Stimulus::Pass(time) => {
+            NodeEvent::Pass(time) => {
                 node.pass(protocol, *time, out);
                 node.is_ahead = false;
                 return node;
             }
-            Stimulus::Cut(from) if from.size() == 0 && protocol.clocks().lead() > Tick(0) => {
+            NodeEvent::Cut(from) if from.size() == 0 && protocol.clocks().lead() > Tick(0) => {
                 node.pass(protocol, protocol.clocks().lead(), out);
                 // If the extra ticks change nothing, running ahead is the same as being slow in the
                 // next time step, so do not record it.
                 node.is_ahead = node != *self;
                 return node;
             }
-            Stimulus::Pause => {
+            NodeEvent::Pause => {
                 node.paused = true;
                 node.pauses_left -= 1;
                 return node;
             }
-            Stimulus::Cut(from) => {
+            NodeEvent::Cut(from) => {
                 node.deaf_to = *from;
                 // A stopped node keeps its pending writes, which never become durable, because the
                 // machine's state may depend on them.
@@ -505,32 +509,32 @@ impl<P: Protocol> Node<P> {
                 }
                 return node;
             }
-            Stimulus::Deliver { from, .. }
+            NodeEvent::Deliver { from, .. }
                 if node.deaf_to.contains(*from) || node.has_stopped() =>
             {
                 return node;
             }
-            Stimulus::Deliver { from, message } => {
+            NodeEvent::Deliver { from, message } => {
                 if !protocol.host_hears(&mut node, *from, message, out) {
                     let (from, message) = (*from, message.clone());
                     node.feed(protocol, Input::Receive { from, message }, out);
                 }
             }
-            Stimulus::Persist => node.persist_oldest(protocol, out),
-            Stimulus::Crash => {
+            NodeEvent::Persist => node.persist_oldest(protocol, out),
+            NodeEvent::Crash => {
                 node = node.crash(protocol, out);
                 node.hear_host(protocol, out);
             }
-            Stimulus::Chore(chore) => {
+            NodeEvent::Chore(chore) => {
                 let before = node.machine.clone();
                 protocol.do_chore(&mut node, *chore, out);
                 node.settle(protocol, &before, &mut Effects::new(), out);
             }
-            Stimulus::Fire(timer) => {
+            NodeEvent::Fire(timer) => {
                 node.timers.remove(timer);
                 node.feed(protocol, Input::Timer(*timer), out);
             }
-            Stimulus::Request { id, request } => {
+            NodeEvent::Request { id, request } => {
                 out.events.extend(protocol.invoked(*id, request));
                 let input = Input::Request { id: *id, request: request.clone() };
                 node.feed(protocol, input, out);

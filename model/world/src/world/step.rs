@@ -3,7 +3,7 @@
 use super::journal::Origin;
 use super::network::{EMPTY, End, LINKS_MAX, bundled, link, pairs};
 use super::{Action, NOBODY, NODES_MAX, State, World, replicas};
-use crate::world::node::{Fsync, Node, Outbox, Stimulus};
+use crate::world::node::{Fsync, Node, NodeEvent, Outbox};
 use crate::world::protocol::Protocol;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_engine::search::panics::{WRONG_SETUP, caught};
@@ -185,7 +185,7 @@ impl<P: Protocol> World<P> {
             return Some((Node::first_start(&self.protocol, ReplicaId(id), &mut out), out));
         }
         let fsync = if cause.at_once { Fsync::Immediate } else { self.bounds.fsync };
-        let what = self.stimulus_of(cause)?;
+        let what = self.node_event_of(cause)?;
         let (mut after, out) = self.node(cause.node).after(&self.protocol, &what, fsync);
         if self.bounds.collect {
             self.protocol.tidy(&mut after);
@@ -198,29 +198,29 @@ impl<P: Protocol> World<P> {
 
     /// Decodes the event that a cause applies to its node. Returns `None` if the event is not
     /// possible, because a journal that was read from a file may contain anything.
-    fn stimulus_of(&self, cause: Cause) -> Option<Stimulus<P>> {
+    fn node_event_of(&self, cause: Cause) -> Option<NodeEvent<P>> {
         let node = self.nodes.try_get(cause.node)?;
         Some(match Action::of_code(cause.action)? {
             Action::Deliver { from, message, .. } if from < self.protocol.nodes() => {
                 let message = self.messages.try_get(message)?.clone();
-                Stimulus::Deliver { from: ReplicaId(from), message }
+                NodeEvent::Deliver { from: ReplicaId(from), message }
             }
-            Action::Persist(_) if !node.pending.is_empty() => Stimulus::Persist,
-            Action::Crash(_) => Stimulus::Crash,
-            Action::Fire(_, nth) => Stimulus::Fire(self.may_fire(node).nth(nth.into())?),
+            Action::Persist(_) if !node.pending.is_empty() => NodeEvent::Persist,
+            Action::Crash(_) => NodeEvent::Crash,
+            Action::Fire(_, nth) => NodeEvent::Fire(self.may_fire(node).nth(nth.into())?),
             Action::Ask(_, nth) => {
                 let requests = self.protocol.requests(self.ghosts.try_get(cause.ghost)?, node);
                 let (id, request) = requests.into_iter().nth(nth.into())?;
-                Stimulus::Request { id, request }
+                NodeEvent::Request { id, request }
             }
             Action::Chore(_, nth) => {
-                Stimulus::Chore(self.protocol.chores(node).into_iter().nth(nth.into())?)
+                NodeEvent::Chore(self.protocol.chores(node).into_iter().nth(nth.into())?)
             }
             // A clock that has run ahead has one tick of this step left.
-            Action::Pass(_) if node.is_ahead() => Stimulus::Pass(Tick(1)),
-            Action::Pass(way) => Stimulus::Pass(self.protocol.clocks().advance(way, node.id.0)),
-            Action::Pause(_) if node.may_pause() => Stimulus::Pause,
-            Action::Cut(_, from) => Stimulus::Cut(replicas(from)),
+            Action::Pass(_) if node.is_ahead() => NodeEvent::Pass(Tick(1)),
+            Action::Pass(way) => NodeEvent::Pass(self.protocol.clocks().advance(way, node.id.0)),
+            Action::Pause(_) if node.may_pause() => NodeEvent::Pause,
+            Action::Cut(_, from) => NodeEvent::Cut(replicas(from)),
             Action::Deliver { .. }
             | Action::Hear { .. }
             | Action::Persist(_)
@@ -230,24 +230,38 @@ impl<P: Protocol> World<P> {
     }
 
     /// Returns the node at which an action happens, and the event that it applies to that node.
-    pub fn stimulus(&self, state: &State, action: &Action) -> Option<(ReplicaId, Stimulus<P>)> {
-        self.stimulus_at(state, action.subject()?, action)
+    pub fn node_event(&self, state: &State, action: &Action) -> Option<(ReplicaId, NodeEvent<P>)> {
+        self.node_event_at(state, action.subject()?, action)
+    }
+
+    /// The released name of [`Self::node_event`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stimulus(&self, state: &State, action: &Action) -> Option<(ReplicaId, NodeEvent<P>)> {
+        self.node_event(state, action)
     }
 
     /// Returns the events that an action applies: one event at one node, or one at every node if
     /// time passes.
-    pub fn stimuli(&self, state: &State, action: &Action) -> Vec<(ReplicaId, Stimulus<P>)> {
+    pub fn node_events(&self, state: &State, action: &Action) -> Vec<(ReplicaId, NodeEvent<P>)> {
         let ids = action.subject().map_or(0..self.protocol.nodes(), |id| id..id + 1);
-        ids.filter_map(|id| self.stimulus_at(state, id, action)).collect()
+        ids.filter_map(|id| self.node_event_at(state, id, action)).collect()
     }
 
-    fn stimulus_at(
+    /// The released name of [`Self::node_events`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stimuli(&self, state: &State, action: &Action) -> Vec<(ReplicaId, NodeEvent<P>)> {
+        self.node_events(state, action)
+    }
+
+    fn node_event_at(
         &self,
         state: &State,
         id: u8,
         action: &Action,
-    ) -> Option<(ReplicaId, Stimulus<P>)> {
-        Some((ReplicaId(id), self.stimulus_of(self.cause(state, id, action)?)?))
+    ) -> Option<(ReplicaId, NodeEvent<P>)> {
+        Some((ReplicaId(id), self.node_event_of(self.cause(state, id, action)?)?))
     }
 
     /// Returns the fsync mode that applies to the step that `action` takes.

@@ -9,7 +9,7 @@ use ringleader_core::group::{Change, Group, Message, Payload};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_replica::Event;
-use ringleader_replica::repair::{Donation, Offer};
+use ringleader_replica::repair::{Offer, RepairSnapshot};
 use ringleader_wire::Command;
 
 /// The operator acts on about one in this many polls.
@@ -37,7 +37,7 @@ pub(crate) struct Operator {
 struct Repair {
     lost: usize,
     donor: (usize, u32),
-    donation: Donation,
+    repair_snapshot: RepairSnapshot,
 }
 
 impl World {
@@ -130,8 +130,9 @@ impl World {
         let gone = self.operator.gone.map(usize::from);
         let lost = gone.filter(|&at| self.nodes[at].presence == Presence::Lost)?;
         let at = self.random.index(self.nodes.len());
-        let donation = self.nodes[at].process.as_ref()?.replica.donation(self.nodes[lost].id)?;
-        Some(Repair { lost, donor: (at, self.nodes[at].incarnation), donation })
+        let repair_snapshot =
+            self.nodes[at].process.as_ref()?.replica.repair_snapshot(self.nodes[lost].id)?;
+        Some(Repair { lost, donor: (at, self.nodes[at].incarnation), repair_snapshot })
     }
 
     /// Takes the next step of a repair.
@@ -141,7 +142,7 @@ impl World {
         };
         let (at, incarnation) = repair.donor;
         let Some(process) = self.process_of(at, incarnation) else { return Ok(()) };
-        let copy = match process.replica.donate(&mut repair.donation) {
+        let copy = match process.replica.send_repair_snapshot(&mut repair.repair_snapshot) {
             Ok(Offer::NotYet) => {
                 self.operator.repair = Some(repair);
                 return Ok(());

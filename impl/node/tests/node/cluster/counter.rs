@@ -2,7 +2,7 @@
 //! fork a new group.
 
 use crate::cluster::list::append;
-use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
@@ -30,8 +30,8 @@ pub(crate) fn add() -> Command {
 }
 
 /// Returns the command that creates an empty group.
-pub(crate) fn fork(birth: &Birth) -> Command {
-    codec::encode(birth, 1 << 16).unwrap().into()
+pub(crate) fn fork(initial_config: &InitialConfig) -> Command {
+    codec::encode(initial_config, 1 << 16).unwrap().into()
 }
 
 fn failed(error: StoreError) -> StateError {
@@ -53,9 +53,9 @@ impl StateMachine for Counter {
         if self.stuck.get() == Some(self.group) {
             return Err(StateError::pending());
         }
-        if let Ok(birth) = codec::decode(command.as_bytes(), 1 << 16) {
+        if let Ok(initial_config) = codec::decode(command.as_bytes(), 1 << 16) {
             let child = self.view.fork(index.0, &[], &[], &[]).map_err(failed)?.unwrap();
-            self.fork = Some(Fork::new(birth, child.id()));
+            self.fork = Some(Fork::new(initial_config, child.id()));
             return Ok(append(0));
         }
         let count = self.count()? + 1;

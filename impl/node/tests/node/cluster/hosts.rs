@@ -6,7 +6,7 @@ use crate::cluster::list::number;
 use crate::cluster::{Clock, Group, asking, on_one_thread};
 use bytes::Bytes;
 use ringleader_core::group::{Change, ChangeRefusal, Trim};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::limits::{CALL_BYTES_MAX, CLIENT_REQUESTS_MAX};
 use ringleader_node::{
@@ -151,8 +151,8 @@ impl Hosts {
 
     /// Creates a group on the founders.
     async fn create(&self, group: GroupId) {
-        let roster = PeerList::new(1, founders());
-        let command = fork(&Birth::new(group, roster.clone(), roster.membership()));
+        let peer_list = PeerList::new(1, founders());
+        let command = fork(&InitialConfig::new(group, peer_list.clone(), peer_list.membership()));
         done(|| self.nodes[&0].write(HOME, &[], command.clone())).await;
         until(|| (0..3).all(|id| self.nodes[&id].replica(group).is_some())).await;
     }

@@ -1,11 +1,11 @@
 //! The adapter between a [`DiskStateMachine`] and the host.
 //!
 //! A checkpoint first syncs the machine on another thread, and then saves the library's own state
-//! (the `Ledger`). So the machine is never behind the `Ledger`, but it may be ahead. That happens
+//! (the `Bookkeeping`). So the machine is never behind the `Bookkeeping`, but it may be ahead. That happens
 //! after a crash, and after installing a snapshot, because the sender reads the machine's records
-//! later than it saved its `Ledger`.
+//! later than it saved its `Bookkeeping`.
 //!
-//! The commands in between are replayed on the `Ledger` alone. The session table then records that
+//! The commands in between are replayed on the `Bookkeeping` alone. The session table then records that
 //! they were applied, but their answers are lost.
 //!
 //! | Module | Contents |
@@ -22,9 +22,9 @@ pub(super) use spool::restore_all;
 pub use workers::{Job, Workers};
 
 use super::application::{Application, EmbeddedState, Place};
+use super::bookkeeping::{Bookkeeping, Kind, Limits, damaged, failed};
 use super::bridge::Bridge;
 use super::encoding::Reader;
-use super::ledger::{Kind, Ledger, Limits, damaged, failed};
 use super::machine::{DiskStateMachine, attempted};
 use crate::host::States;
 use crate::state::{ReplicatedState, Staging, StateError};
@@ -35,7 +35,7 @@ use ringleader_storage::disk::Disk;
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{Store, View};
 use ringleader_wire::Command;
-use sender::{LEDGER_PART, RECORDS_PART, Sender};
+use sender::{BOOKKEEPING_PART, RECORDS_PART, Sender};
 use spool::Spool;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -58,7 +58,7 @@ enum Errand {
 
 /// A [`DiskStateMachine`] as the state of a replica.
 pub struct OnDisk {
-    ledger: Ledger,
+    bookkeeping: Bookkeeping,
     machine: Place<dyn DiskStateMachine>,
     /// The background job that currently has the machine, if any. The job returns the machine and
     /// its applied index.
@@ -66,9 +66,9 @@ pub struct OnDisk {
     /// Whether a requested checkpoint is waiting for the machine to come back, or for the end of a
     /// batch.
     owes_checkpoint: bool,
-    /// The machine's applied index when `ledger` was last saved.
+    /// The machine's applied index when `bookkeeping` was last saved.
     synced: u64,
-    /// The last entry of a snapshot that the machine has restored but `ledger` has not yet
+    /// The last entry of a snapshot that the machine has restored but `bookkeeping` has not yet
     /// installed.
     restored: Option<LogIndex>,
     /// The id of the transfer whose parts are being staged.
@@ -93,7 +93,7 @@ impl OnDisk {
         let open = move |_, view: View| {
             let mut state = Self {
                 spool: Spool::new(Arc::clone(&disk), workers.clone()),
-                ledger: Ledger::new(Kind::OnDisk, view, limits, Rc::clone(&bridge)),
+                bookkeeping: Bookkeeping::new(Kind::OnDisk, view, limits, Rc::clone(&bridge)),
                 machine: machine.clone(),
                 away: None,
                 owes_checkpoint: false,
@@ -103,11 +103,11 @@ impl OnDisk {
                 last_transfer: Cell::new(seed),
                 workers: workers.clone(),
             };
-            state.ledger.held = machine.with(|it| attempted("applied", || it.applied()))?;
-            if state.ledger.view.applied() > 0 {
+            state.bookkeeping.held = machine.with(|it| attempted("applied", || it.applied()))?;
+            if state.bookkeeping.view.applied() > 0 {
                 state.load()?;
             }
-            state.spool.discard(state.ledger.applied);
+            state.spool.discard(state.bookkeeping.applied);
             Ok(state)
         };
         States::Stored { store, home_groups: 1, open: Box::new(open) }
@@ -124,17 +124,17 @@ impl OnDisk {
     }
 
     fn begin_owed_checkpoint(&mut self) {
-        if self.owes_checkpoint && !self.machine.is_empty() && !self.ledger.is_within_batch() {
+        if self.owes_checkpoint && !self.machine.is_empty() && !self.bookkeeping.is_within_batch() {
             self.owes_checkpoint = false;
-            if self.ledger.has_changed() {
-                self.spool.discard(self.ledger.applied);
+            if self.bookkeeping.has_changed() {
+                self.spool.discard(self.bookkeeping.applied);
                 self.send_away(Errand::Sync, |_| Ok(()));
             }
         }
     }
 
     fn load(&mut self) -> Result<(), StateError> {
-        self.synced = self.ledger.load(|rest| Reader(rest).u64().ok_or_else(damaged))?;
+        self.synced = self.bookkeeping.load(|rest| Reader(rest).u64().ok_or_else(damaged))?;
         Ok(())
     }
 
@@ -164,20 +164,20 @@ impl OnDisk {
         match errand {
             Errand::Sync => {
                 self.save(applied)?;
-                self.ledger.view.begin_checkpoint().map_err(failed)
+                self.bookkeeping.view.begin_checkpoint().map_err(failed)
             }
             Errand::Restore(upto) => {
-                (self.ledger.held, self.restored) = (applied, Some(upto));
-                self.ledger.view.store().set_record(RESTORED, Some(&applied.to_le_bytes()));
+                (self.bookkeeping.held, self.restored) = (applied, Some(upto));
+                self.bookkeeping.view.store().set_record(RESTORED, Some(&applied.to_le_bytes()));
                 Ok(())
             }
         }
     }
 
-    /// Saves the `Ledger`. The machine must already have synced the commands up to `synced`.
+    /// Saves the `Bookkeeping`. The machine must already have synced the commands up to `synced`.
     fn save(&mut self, synced: u64) -> Result<(), StateError> {
         self.synced = synced;
-        self.ledger.save(synced.to_le_bytes().to_vec())
+        self.bookkeeping.save(synced.to_le_bytes().to_vec())
     }
 }
 
@@ -202,13 +202,13 @@ impl EmbeddedState for OnDisk {
         &self.machine
     }
 
-    fn ledger(&self) -> &Ledger {
-        &self.ledger
+    fn bookkeeping(&self) -> &Bookkeeping {
+        &self.bookkeeping
     }
 
     fn check_start(&self, raft: &Group<Command>) -> Result<(), StateError> {
-        let (held, synced) = (self.ledger.held, self.synced);
-        let restored = self.ledger.view.store().record(RESTORED);
+        let (held, synced) = (self.bookkeeping.held, self.synced);
+        let restored = self.bookkeeping.view.store().record(RESTORED);
         let restored = restored.and_then(|it| Reader(&it).u64()).unwrap_or_default();
         if raft.is_installing() {
             // The interrupted restore will be repeated, so the machine's current contents do not
@@ -219,7 +219,7 @@ impl EmbeddedState for OnDisk {
                 "the state machine holds commands up to {held}, but it had synced those up to {synced}; its data is \
                  lost or old, so replace this member by one with a new id"
             )))
-        } else if held > self.ledger.index_of(raft, raft.log().last()).max(restored) {
+        } else if held > self.bookkeeping.index_of(raft, raft.log().last()).max(restored) {
             Err(foreign(held))
         } else {
             Ok(())
@@ -233,7 +233,8 @@ impl machine::StateMachine for OnDisk {
 
     fn apply(&mut self, index: LogIndex, request: &Command) -> Self::Answer {
         self.take_back(false)?;
-        let response = self.machine.with(|machine| self.ledger.apply(index, request, machine))?;
+        let response =
+            self.machine.with(|machine| self.bookkeeping.apply(index, request, machine))?;
         self.begin_owed_checkpoint();
         Ok(response)
     }
@@ -249,19 +250,20 @@ impl ReplicatedState for OnDisk {
         more: &mut dyn FnMut() -> bool,
     ) -> Result<bool, StateError> {
         self.take_back(false)?;
-        self.machine.with(|machine| self.ledger.advance(index, request, machine, more))
+        self.machine.with(|machine| self.bookkeeping.advance(index, request, machine, more))
     }
 
     fn set_members(&mut self, members: Membership) {
-        self.ledger.members.voters = members.voters;
+        self.bookkeeping.members.voters = members.voters;
     }
 
     fn read(&self, request: &Command) -> Result<Command, StateError> {
-        self.ledger.read(request, |query| self.machine.with(|it| Application::query(it, query)))
+        self.bookkeeping
+            .read(request, |query| self.machine.with(|it| Application::query(it, query)))
     }
 
     fn applied(&self) -> LogIndex {
-        self.ledger.applied
+        self.bookkeeping.applied
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
@@ -276,26 +278,32 @@ impl ReplicatedState for OnDisk {
         self.take_back(false)?;
         self.begin_owed_checkpoint();
         self.spool.advance()?;
-        self.ledger.view.checkpointed().map(LogIndex).map_err(failed)
+        self.bookkeeping.view.checkpointed().map(LogIndex).map_err(failed)
     }
 
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.take_back(true)?;
-        if self.ledger.has_changed() && !self.machine.is_empty() && !self.ledger.is_within_batch() {
+        if self.bookkeeping.has_changed()
+            && !self.machine.is_empty()
+            && !self.bookkeeping.is_within_batch()
+        {
             let synced = self.machine.with(sync)?;
             self.save(synced)?;
         }
-        self.ledger.view.checkpoint().map(drop).map_err(failed)
+        self.bookkeeping.view.checkpoint().map(drop).map_err(failed)
     }
 
     fn snapshot(&self) -> Result<Sender, StateError> {
         self.last_transfer.update(|it| it.wrapping_add(1));
-        let source =
-            (self.ledger.snapshot()?, self.machine.clone(), Rc::clone(&self.ledger.bridge));
+        let source = (
+            self.bookkeeping.snapshot()?,
+            self.machine.clone(),
+            Rc::clone(&self.bookkeeping.bridge),
+        );
         Ok(Sender::new(
             self.last_transfer.get(),
             source,
-            self.ledger.limits.chunk_bytes,
+            self.bookkeeping.limits.chunk_bytes,
             self.workers.clone(),
         ))
     }
@@ -317,7 +325,7 @@ impl ReplicatedState for OnDisk {
         }
         // Two transfers of one checkpoint may have different records, so their parts must not be mixed.
         let staged = match kind.filter(|_| transfer == self.receiving) {
-            Some(LEDGER_PART) => self.ledger.stage(part, content.0)?,
+            Some(BOOKKEEPING_PART) => self.bookkeeping.stage(part, content.0)?,
             Some(RECORDS_PART) if part > 0 => {
                 self.spool.write(content.0.to_vec());
                 Staging::Done
@@ -329,7 +337,7 @@ impl ReplicatedState for OnDisk {
 
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError> {
         self.spool.finish(upto)?;
-        self.ledger.view.finish_staging(upto.0).map_err(failed)
+        self.bookkeeping.view.finish_staging(upto.0).map_err(failed)
     }
 
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
@@ -344,7 +352,7 @@ impl ReplicatedState for OnDisk {
             }
             return Err(StateError::pending());
         }
-        self.ledger.view.install(upto.0).map_err(failed)?;
+        self.bookkeeping.view.install(upto.0).map_err(failed)?;
         self.restored = None;
         self.spool.discard(upto);
         self.load()

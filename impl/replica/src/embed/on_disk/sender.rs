@@ -1,7 +1,7 @@
 //! Splits the snapshot of a state on disk into parts.
 //!
 //! Each part consists of its transfer's id, its kind and its content. The parts that hold the image
-//! of the `Ledger` come first. The contents of the remaining parts form one stream: the machine's
+//! of the `Bookkeeping` come first. The contents of the remaining parts form one stream: the machine's
 //! applied index, then each record prefixed with its length, then [`END`].
 
 use super::workers::{Running, Workers};
@@ -14,7 +14,7 @@ use ringleader_storage::store::ViewSnapshot;
 use ringleader_wire::Command;
 use std::rc::Rc;
 
-pub(super) const LEDGER_PART: u8 = 0;
+pub(super) const BOOKKEEPING_PART: u8 = 0;
 pub(super) const RECORDS_PART: u8 = 1;
 
 /// The marker that follows the last record, in place of a length.
@@ -47,7 +47,7 @@ impl Stream {
 /// A snapshot that is being sent. It reads one part ahead.
 pub struct Sender {
     transfer: u64,
-    /// The image of the `Ledger`, or `None` once its last part has been sent.
+    /// The image of the `Bookkeeping`, or `None` once its last part has been sent.
     image: Option<SentState<ViewSnapshot>>,
     machine: Place<dyn DiskStateMachine>,
     bridge: Rc<Bridge>,
@@ -107,7 +107,7 @@ impl StateSnapshot for Sender {
         if let Some(image) = &mut self.image {
             let (content, is_last) = image.next_part()?;
             self.image.take_if(|_| is_last);
-            return Ok((self.part(LEDGER_PART, content.as_bytes()), false));
+            return Ok((self.part(BOOKKEEPING_PART, content.as_bytes()), false));
         }
         // A failed read has changed nothing, so abandon only the transfer. Stopping the member
         // could deprive the others of a replica that they need.

@@ -2,7 +2,7 @@
 //! exact bytes of each format version.
 
 use super::*;
-use crate::embed::ledger::MALFORMED;
+use crate::embed::bookkeeping::MALFORMED;
 use crate::embed::{
     Amendment, BoxError, Call, Caller, Items, NEEDS_TABLE, Request, Response, TableEdit,
 };
@@ -49,8 +49,8 @@ const OWN: u64 = 7;
 
 fn open(store: &Store, version: u64) -> Result<Embedded<Text>, StateError> {
     let bridge = Rc::new(Bridge::new(version, OWN, || ()));
-    let ledger = Ledger::new(Kind::InMemory, store.view(0), LIMITS, bridge);
-    Embedded::open(Place::new(Box::new(InMemory(Text(Vec::new())))), ledger, Rc::default())
+    let bookkeeping = Bookkeeping::new(Kind::InMemory, store.view(0), LIMITS, bridge);
+    Embedded::open(Place::new(Box::new(InMemory(Text(Vec::new())))), bookkeeping, Rc::default())
 }
 
 fn empty() -> Embedded<Text> {
@@ -71,7 +71,7 @@ fn write(state: &mut Embedded<Text>, request: &Command) -> Command {
 
 /// Checkpoints the state, and returns it as a restart would find it.
 fn restarted(mut state: Embedded<Text>) -> Embedded<Text> {
-    let store = state.ledger.view.store().clone();
+    let store = state.bookkeeping.view.store().clone();
     store.blocking(|| state.checkpoint()).unwrap();
     open(&store, 2).unwrap()
 }
@@ -86,11 +86,11 @@ impl Embedded<Text> {
     }
 
     fn image(&self) -> Vec<u8> {
-        self.ledger.image(&self.text())
+        self.bookkeeping.image(&self.text())
     }
 
     fn restore(&mut self, image: &[u8]) -> Result<(), StateError> {
-        let text = self.ledger.restore(image)?.to_vec();
+        let text = self.bookkeeping.restore(image)?.to_vec();
         self.set_text(text);
         Ok(())
     }
@@ -147,19 +147,21 @@ fn an_evicted_or_acknowledged_answer_is_not_computed_again() {
 /// answers.
 #[test]
 fn members_on_disk_accept_the_same_commands_whichever_answers_they_hold() {
-    let store = empty().ledger.view.store().clone();
+    let store = empty().bookkeeping.view.store().clone();
     let mut caller = Caller::new(1);
     let calls: Vec<_> = (0..9).map(|_| call(&mut caller, b"")).collect();
     let accepted = [0, u64::MAX].map(|held| {
-        let mut ledger = Ledger::new(Kind::OnDisk, store.new_view(), LIMITS, Rc::default());
+        let mut bookkeeping =
+            Bookkeeping::new(Kind::OnDisk, store.new_view(), LIMITS, Rc::default());
         let (mut machine, mut accepted) = (InMemory(Text(vec![0; 500])), Vec::new());
-        ledger.held = held;
+        bookkeeping.held = held;
         for at in [1, 2, 3, 0, 5, 6, 7, 8, 4, 8] {
-            let response = ledger.apply(ledger.applied.next(), &calls[at].1, &mut machine).unwrap();
+            let response =
+                bookkeeping.apply(bookkeeping.applied.next(), &calls[at].1, &mut machine).unwrap();
             if !matches!(Response::decode(&response), Some(Response::Expired(_))) {
                 accepted.push(at);
             }
-            assert!(ledger.image(&[]).len() < 4 * LIMITS.answer_bytes);
+            assert!(bookkeeping.image(&[]).len() < 4 * LIMITS.answer_bytes);
         }
         accepted
     });
@@ -251,8 +253,12 @@ fn version_2_keeps_its_bytes() {
         Request::Edit(TableEdit { founders, edit, address: "" }).encode().as_bytes().to_vec(),
     );
     found.push(state.image());
-    let on_disk =
-        Ledger::new(Kind::OnDisk, state.ledger.view.store().view(1), LIMITS, Rc::default());
+    let on_disk = Bookkeeping::new(
+        Kind::OnDisk,
+        state.bookkeeping.view.store().view(1),
+        LIMITS,
+        Rc::default(),
+    );
     found.push(on_disk.image(&7_u64.to_le_bytes()));
     assert_eq!(found, lines_of(include_str!("../fixture-v2.hex")));
     let mut restored = empty();
@@ -300,7 +306,7 @@ fn a_batch_that_has_overtaken_another_waits_for_it() {
     for _ in 0..2 {
         assert_eq!(answers(&write(&mut state, &second)), [&b"abc"[..], b"abcd"]);
     }
-    assert_eq!((state.text(), state.ledger.held()), (b"abcd".to_vec(), 8));
+    assert_eq!((state.text(), state.bookkeeping.held()), (b"abcd".to_vec(), 8));
 }
 
 #[test]
@@ -329,7 +335,7 @@ fn a_checkpoint_waits_for_the_end_of_a_batch_that_is_applied_in_slices() {
     assert!(state.advance(entry, &request, &mut || false).unwrap());
     let response = write(&mut state, &request);
     assert_eq!(state.view().applied(), entry.0);
-    assert_eq!(state.ledger.bridge.take_answers(), [(1, answers(&response))]);
+    assert_eq!(state.bookkeeping.bridge.take_answers(), [(1, answers(&response))]);
     assert_eq!(restarted(state).text(), b"abc");
 }
 
@@ -338,7 +344,7 @@ fn only_the_callers_own_member_gets_the_answers_that_a_response_leaves_out() {
     let (mut state, long) = (empty(), vec![0; crate::embed::ANSWERS_BYTES_MAX]);
     for (caller, kept) in [(1, 0), (OWN, 1)] {
         let response = write(&mut state, &batch(&mut Caller::new(caller), 0, &[&long, b"", b""]).1);
-        let own = state.ledger.bridge.take_answers();
+        let own = state.bookkeeping.bridge.take_answers();
         assert_eq!((answers(&response).len(), own.len()), (1, kept));
         assert!(own.iter().all(|it| it.1.len() == 3));
     }
@@ -366,7 +372,7 @@ fn a_command_waits_for_the_version_of_every_member_and_then_stops_an_older_one()
 
     write(&mut new, &announce(1, 1));
     assert_eq!(answers(&write(&mut new, &batch(&mut caller, 2, &[b"c"]).1)), [b"bc"]);
-    let store = restarted(new).ledger.view.store().clone();
+    let store = restarted(new).bookkeeping.view.store().clone();
     assert!(open(&store, 1).err().unwrap().to_string().contains("needs version 2"));
 }
 
@@ -403,9 +409,9 @@ fn version_3_keeps_its_bytes() {
     }
     found.push(state.image());
     assert_eq!(found, lines_of(include_str!("../fixture-v3.hex")));
-    assert_eq!(state.ledger.bridge.digests(), [(6, 3)]);
+    assert_eq!(state.bookkeeping.bridge.digests(), [(6, 3)]);
     let mut restored = empty();
     restored.restore(&state.image()).unwrap();
-    assert_eq!((restored.image(), restored.ledger.cluster()), (state.image(), Some([9; 16])));
+    assert_eq!((restored.image(), restored.bookkeeping.cluster()), (state.image(), Some([9; 16])));
     assert_eq!(restored.members().added()[&added], "b:2");
 }

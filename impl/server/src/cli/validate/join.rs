@@ -80,8 +80,8 @@ impl Join {
     }
 
     fn event(&mut self, group: GroupId, event: Event) -> Result<(), &'static str> {
-        if let Event::Started(seat, disk) = event {
-            return self.start(group, seat, *disk);
+        if let Event::Started(peer_id, disk) = event {
+            return self.start(group, peer_id, *disk);
         }
         let known = self.replicas.get_mut(&group).ok_or("the replica has not started")?;
         let Some(replica) = known else { return Ok(()) };
@@ -95,13 +95,13 @@ impl Join {
             Event::Synced(io) => replica.sync(io),
             Event::Sent(to, message) => {
                 replica.send((to, &message), joined, report);
-                let fingerprint = fingerprint(group, (replica.seat.slot, to), &message);
+                let fingerprint = fingerprint(group, (replica.peer_id.slot, to), &message);
                 self.sent.insert(fingerprint);
                 self.unsent.remove(&fingerprint);
             }
             Event::Received(from, message) => {
                 replica.receive(from, &message);
-                let fingerprint = fingerprint(group, (from, replica.seat.slot), &message);
+                let fingerprint = fingerprint(group, (from, replica.peer_id.slot), &message);
                 if !self.sent.contains(&fingerprint) {
                     self.unsent.entry(fingerprint).or_insert((report.place, from));
                 }
@@ -119,7 +119,7 @@ impl Join {
     fn start(
         &mut self,
         group: GroupId,
-        seat: PeerId,
+        peer_id: PeerId,
         disk: Durable<Digest>,
     ) -> Result<(), &'static str> {
         let log = &disk.log;
@@ -129,11 +129,13 @@ impl Join {
         {
             return Err("the replica starts with an impossible log");
         }
-        if let Some(earlier) = self.earlier.remove(&group).flatten().filter(|it| it.seat == seat) {
+        if let Some(earlier) =
+            self.earlier.remove(&group).flatten().filter(|it| it.peer_id == peer_id)
+        {
             earlier.restart(&disk, &mut self.report);
         }
         let joined = self.groups.entry(group).or_default();
-        self.replicas.insert(group, Some(Replica::start(seat, disk, joined, &mut self.report)));
+        self.replicas.insert(group, Some(Replica::start(peer_id, disk, joined, &mut self.report)));
         Ok(())
     }
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 type Disk = Durable<Digest>;
 
 pub(super) struct Replica {
-    pub(super) seat: PeerId,
+    pub(super) peer_id: PeerId,
     /// The disk that results from the writes that were reported as durable.
     disk: Disk,
     /// The writes that have not been reported as durable yet, oldest first.
@@ -35,7 +35,7 @@ pub(super) struct Replica {
 
 impl Replica {
     pub(super) fn start(
-        seat: PeerId,
+        peer_id: PeerId,
         disk: Disk,
         joined: &mut Joined,
         report: &mut Report,
@@ -47,7 +47,7 @@ impl Replica {
         // that the crash erased from its disk.
         joined.commit(None, log, (LogIndex::ZERO, commit), report);
         Self {
-            seat,
+            peer_id,
             written: disk.clone(),
             disk,
             pending: VecDeque::new(),
@@ -130,9 +130,9 @@ impl Replica {
         report: &mut Report,
     ) {
         match *message {
-            Message::Vote { term } => joined.vote(self.seat, term, to, report),
+            Message::Vote { term } => joined.vote(self.peer_id, term, to, report),
             Message::RequestVote { term, .. } => {
-                joined.vote(self.seat, term, self.seat.slot, report);
+                joined.vote(self.peer_id, term, self.peer_id.slot, report);
             }
             Message::Appended { term, matched } => {
                 self.promised = self.promised.max((term, matched));
@@ -212,7 +212,7 @@ impl Replica {
     /// A vote or an acknowledgement received from a peer counts as durable, because the peer's own
     /// recording is checked for that.
     fn is_elected(&self, term: Term, voters: ReplicaSet) -> bool {
-        let own = self.seat.slot;
+        let own = self.peer_id.slot;
         is_quorum(Quorum::Election, voters, |voter| {
             if voter == own {
                 (self.disk.term, self.disk.vote) == (term, Some(own))
@@ -228,7 +228,7 @@ impl Replica {
         let covers = |&(term, matched): &(Term, LogIndex)| term == id.term && matched >= id.index;
         holds(&self.written.log, id)
             && is_quorum(Quorum::Commit, voters, |voter| {
-                if voter == self.seat.slot {
+                if voter == self.peer_id.slot {
                     holds(&self.disk.log, id)
                 } else {
                     self.acknowledgements.get(&voter).is_some_and(covers)

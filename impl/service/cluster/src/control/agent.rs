@@ -4,8 +4,8 @@
 use super::counting::Counting;
 use super::messages::{Request, Response, decode};
 use super::{LoadAdvisor, Node, Registry, Thresholds};
-use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport, Room, Step};
-use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::control::{Agent, NodeInfo, Orders, RangeReport, ReplicaReport, Room, Step};
+use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::load::SplitPolicy;
 use ringleader_core::quorum::Quorum;
@@ -191,7 +191,7 @@ impl Shared {
         }
         for step in orders.steps {
             let (group, revision) = (step.group(), orders.revision);
-            let is_premature = matches!(&step, Step::Fork { birth, .. } if !self.may_fork(birth));
+            let is_premature = matches!(&step, Step::Fork { birth: initial_config, .. } if !self.may_fork(initial_config));
             let call = self.node.with_host(|host| {
                 control::call_for(&mut self.agent.borrow_mut(), host, revision, step, unix_ms())
             });
@@ -209,7 +209,7 @@ impl Shared {
     /// Returns whether a split may create its child now. The node's clock must be checked, because
     /// a fork timestamps the shards of streams, and most of the child's storage replicas must be
     /// reachable.
-    fn may_fork(&self, child: &Birth) -> bool {
+    fn may_fork(&self, child: &InitialConfig) -> bool {
         is_checked() && self.reaches_most_copies(child)
     }
 
@@ -217,7 +217,7 @@ impl Shared {
     ///
     /// The planner takes seconds to notice a stopped node. If the group has a log replica, a child
     /// that is forked during that time could end up with only one copy of its data.
-    fn reaches_most_copies(&self, child: &Birth) -> bool {
+    fn reaches_most_copies(&self, child: &InitialConfig) -> bool {
         let copies = child.roster.members.iter().filter(|it| !it.is_log_replica());
         let reached = copies.clone().filter(|it| self.node.is_reachable(it.node)).count();
         Quorum::Commit.is_met_by_count(reached, copies.count())
@@ -226,8 +226,8 @@ impl Shared {
     async fn make(&self, group: GroupId, revision: u64, call: Call) {
         let node = &self.node;
         match call {
-            Call::Assign { roster, create } => {
-                if let Err(refusal) = node.assign(group, roster, create).await {
+            Call::Assign { roster: peer_list, create } => {
+                if let Err(refusal) = node.assign(group, peer_list, create).await {
                     tracing::warn!(group = group.0, %refusal, "peer list refused");
                 }
             }
@@ -349,7 +349,7 @@ impl Observer {
         // Observe an active group again at the next scan. Its fingerprint misses reads, which
         // change no log index, and the split advice may still be waiting for the disk.
         let is_active =
-            |it: &Holding| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
+            |it: &RangeReport| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
         if !host.is_asleep(group) || leader.holdings.iter().any(is_active) {
             seen.mark = None;
         }
@@ -365,12 +365,12 @@ fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
         status.term,
         status.commit,
         status.applied,
-        host.roster(group).map_or(0, |it| it.version),
+        host.peer_list(group).map_or(0, |it| it.version),
     ))
 }
 
 /// Returns the updated meter of a range. The rates are recomputed once `RATE_WINDOW` has passed.
-fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter {
+fn measure(meter: Option<Meter>, state: &NodeState, holding: &RangeReport) -> Meter {
     let source = control::source_of(&holding.extent);
     let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();
     let (now, rates) = (Instant::now(), (0, 0));

@@ -6,8 +6,8 @@
 use super::messages::{decode, encode};
 use super::{Node, Registry};
 use bytes::Bytes;
-use ringleader_core::control::{Orders, Step, child_roster};
-use ringleader_core::host::{Birth, GroupId, Member};
+use ringleader_core::control::{Orders, Step, child_peer_list};
+use ringleader_core::host::{GroupId, InitialConfig, Member};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_platform::clock::unix_ms;
 use ringleader_platform::peer_service::PeerService;
@@ -77,9 +77,12 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     // must form both quorums.
     let known = members.iter().filter(|it| it.store != 0).map(|it| it.slot).collect::<ReplicaSet>();
     Quorum::both_are_met(known, expected.voters).then_some(())?;
-    let birth =
-        Birth::new(GroupId::CONTROL, child_roster(&members, expected.log_replicas), expected);
-    let entry = ringleader_state::control::birth_entry(birth, unix_ms()).ok()?;
+    let initial_config = InitialConfig::new(
+        GroupId::CONTROL,
+        child_peer_list(&members, expected.log_replicas),
+        expected,
+    );
+    let entry = ringleader_state::control::initial_config_entry(initial_config, unix_ms()).ok()?;
     node.write_here(GroupId(0), entry).await;
     Some(())
 }

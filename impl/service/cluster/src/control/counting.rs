@@ -2,7 +2,7 @@
 //! the old item. Schedules a recount for later.
 
 use super::Node;
-use ringleader_core::control::Holding;
+use ringleader_core::control::RangeReport;
 use ringleader_core::host::GroupId;
 use ringleader_item::TableId;
 use ringleader_platform::clock::{is_checked, unix_ms};
@@ -34,7 +34,7 @@ impl Counting {
     /// Proposes a switch to estimates or a recount, if either is due for a table in a group that
     /// this node leads. Returns whether the table's counts are estimates, so that a recount will be
     /// due later.
-    pub(super) fn review(&self, group: GroupId, state: &NodeState, holding: &Holding) -> bool {
+    pub(super) fn review(&self, group: GroupId, state: &NodeState, holding: &RangeReport) -> bool {
         let (table, now, level) =
             (TableId(holding.extent.table), unix_ms(), self.node.cluster().identity().level);
         if holding.extent.index.is_none()

@@ -182,8 +182,8 @@ impl PlannerState {
 
     /// Plans until the term ends or an update fails.
     async fn plan_until_deposed(&self) {
-        if let Some(roster) = self.node.report(GroupId::CONTROL).and_then(|it| it.roster) {
-            let mut record = GroupRecord::new(roster, None);
+        if let Some(peer_list) = self.node.report(GroupId::CONTROL).and_then(|it| it.roster) {
+            let mut record = GroupRecord::new(peer_list, None);
             record.parent = Some(GroupId(0));
             self.planner.borrow_mut().discover(GroupId::CONTROL, record);
         }

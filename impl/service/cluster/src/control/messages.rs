@@ -82,8 +82,21 @@ impl Request {
     /// does not compile until this is decided.
     pub(super) fn updates_cache(&self) -> bool {
         match self {
-            Self::Report { .. } | Self::ReportWithRoom { .. } | Self::Refresh { .. } | Self::Put { .. } => true,
-            Self::Join(_) | Self::Drain { .. } | Self::SetMember { .. } | Self::Routes { .. } | Self::Nodes | Self::Partitions { .. } | Self::Census(_) | Self::Marked(..) | Self::Vouch(_) | Self::EndEra(_) | Self::Outlook(..) => false,
+            Self::Report { .. }
+            | Self::ReportWithRoom { .. }
+            | Self::Refresh { .. }
+            | Self::Put { .. } => true,
+            Self::Join(_)
+            | Self::Drain { .. }
+            | Self::SetMember { .. }
+            | Self::Routes { .. }
+            | Self::Nodes
+            | Self::Partitions { .. }
+            | Self::Census(_)
+            | Self::Marked(..)
+            | Self::Vouch(_)
+            | Self::EndEra(_)
+            | Self::Outlook(..) => false,
         }
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn detach_surplus(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_core::control::Holding;
+    use ringleader_core::control::RangeReport;
     use ringleader_core::group::Membership;
     use ringleader_core::ids::Term;
     use ringleader_core::keyspace::Descriptor;
@@ -39,7 +39,7 @@ mod tests {
         let members = Membership { voters: ReplicaSet::first(3), ..Membership::default() };
         let mut home = LeaderReport::new(Term(1), members);
         home.defined = (0..defined).map(|it| (it, None, it.to_string())).collect();
-        let holding = |table| Holding::new(Extent::new(table, None, Descriptor::WHOLE), 0, 0);
+        let holding = |table| RangeReport::new(Extent::new(table, None, Descriptor::WHOLE), 0, 0);
         home.holdings = (0..held).map(holding).collect();
         detach_surplus(&mut home, nodes, |_| true);
         home.holdings.iter().filter(|it| it.cut.is_some()).count()

@@ -15,9 +15,9 @@ use super::messages::{
 use super::plan::{Plan, lost_home, name_of};
 use super::survey::{Group, Survey, outdated_peers};
 use crate::control::messages::encode;
-use ringleader_core::control::{Extent, NodeState, State, child_roster};
+use ringleader_core::control::{Extent, NodeState, State, child_peer_list};
 use ringleader_core::history::Era;
-use ringleader_core::host::{Birth, GroupId, NodeId};
+use ringleader_core::host::{GroupId, InitialConfig, NodeId};
 use ringleader_core::ids::Term;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::quorum::ReplicaSet;
@@ -162,7 +162,7 @@ impl Coordinator<'_> {
             return Err("checking the partitions of each table".to_owned().into());
         }
         let state = self.control_state(leaders[&GroupId::CONTROL].raft.member.node).await?;
-        let holdings = survey.holdings_of(&leaders, |it| self.attempt.rewound.contains(&it));
+        let holdings = survey.range_reports_of(&leaders, |it| self.attempt.rewound.contains(&it));
         let recovery::Plan { steps, reached, .. } =
             recovery::plan(&holdings, self.attempt.recovery.floor());
         if steps.is_empty() {
@@ -355,8 +355,8 @@ impl Coordinator<'_> {
             Step::Fork { part: at, after, to } => {
                 let child = to.unwrap_or(GroupId(self.next_group));
                 self.next_group += u64::from(to.is_none());
-                let birth = self.birth(survey, leaders[&id], child, to.is_some());
-                return operate(fork(part(at), after, birth));
+                let initial_config = self.initial_config(survey, leaders[&id], child, to.is_some());
+                return operate(fork(part(at), after, initial_config));
             }
             Step::Rescue(at, child, range) => {
                 check_nothing_has_stopped(survey, child)?;
@@ -366,9 +366,9 @@ impl Coordinator<'_> {
                     "started empty"
                 };
                 self.note(format!("{start}: {}", describe(child, at)));
-                let mut birth = self.birth(survey, leaders[&id], child, false);
-                birth.roster = self.attempt.recovery.renumber(birth.roster);
-                Restore::Rescue(source(at), range, birth)
+                let mut initial_config = self.initial_config(survey, leaders[&id], child, false);
+                initial_config.roster = self.attempt.recovery.renumber(initial_config.roster);
+                Restore::Rescue(source(at), range, initial_config)
             }
             Step::Define(at) => {
                 // Mark added indexes as active, because a home group does not detach a table while
@@ -420,7 +420,13 @@ impl Coordinator<'_> {
 
     /// Returns the initial configuration of a child group. If the child already exists, the
     /// configuration names no stores, so that the fork starts no replicas.
-    fn birth(&mut self, survey: &Survey, parent: &Replica, child: GroupId, exists: bool) -> Birth {
+    fn initial_config(
+        &mut self,
+        survey: &Survey,
+        parent: &Replica,
+        child: GroupId,
+        exists: bool,
+    ) -> InitialConfig {
         let replicas = survey.groups[if exists { &child } else { &parent.group }].storage();
         let mut members: Vec<_> = replicas.into_iter().map(|it| it.raft.member).collect();
         if exists {
@@ -431,7 +437,11 @@ impl Coordinator<'_> {
             members.retain(|it| parent.raft.members.voters.contains(it.slot));
             self.rewind(survey, child);
         }
-        Birth::new(child, child_roster(&members, ReplicaSet::default()), parent.raft.members)
+        InitialConfig::new(
+            child,
+            child_peer_list(&members, ReplicaSet::default()),
+            parent.raft.members,
+        )
     }
 
     async fn control_state(&self, leader: NodeId) -> Result<State, String> {
@@ -545,10 +555,12 @@ fn check_nothing_has_stopped(survey: &Survey, id: GroupId) -> Result<(), Unfinis
     }
 }
 
-fn fork(part: &Part, after: Option<Token>, birth: Birth) -> Operation {
+fn fork(part: &Part, after: Option<Token>, initial_config: InitialConfig) -> Operation {
     let source = part.info.placement.source.clone();
     match after.zip(part.info.placement.owned) {
-        Some((after, owned)) => Operation::Split { source, epoch: owned.epoch, after, birth },
-        None => Operation::Detach { source, birth },
+        Some((after, owned)) => {
+            Operation::Split { source, epoch: owned.epoch, after, birth: initial_config }
+        }
+        None => Operation::Detach { source, birth: initial_config },
     }
 }

@@ -4,7 +4,7 @@ use super::messages::Replica;
 use super::survey::Survey;
 use crate::router::place;
 use ringleader_core::host::GroupId;
-use ringleader_core::recovery::{self, Holding, Holdings};
+use ringleader_core::recovery::{self, RangeReport, RangeReports};
 use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_table::partition::PartitionInfo;
 use std::collections::BTreeMap;
@@ -33,13 +33,13 @@ impl Survey {
             .expect("there are few home groups")
     }
 
-    pub(super) fn holdings_of<'s>(
+    pub(super) fn range_reports_of<'s>(
         &self,
         chosen: &Chosen<'s>,
         is_rewound: impl Fn(GroupId) -> bool,
-    ) -> Holdings<'s> {
+    ) -> RangeReports<'s> {
         let holding = |(&group, replica): (&GroupId, &&'s Replica)| {
-            let mut holding = Holding::default();
+            let mut holding = RangeReport::default();
             (holding.parts, holding.is_rewound) = (self.parts_of(replica), is_rewound(group));
             holding.creations.clone_from(&replica.creations);
             (group, holding)

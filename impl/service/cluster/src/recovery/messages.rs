@@ -70,7 +70,7 @@ pub(super) enum Request {
     Recreate(GroupId, u64),
     /// Commits an entry in a group that the node leads.
     Write(GroupId, Command),
-    /// Asks for the node's `Holdings`. Earlier releases do not know this request.
+    /// Asks for the node's `RangeReports`. Earlier releases do not know this request.
     Holdings,
     /// Gives a replica a later peer list of its group. Earlier releases do not know this request.
     Peers(GroupId, PeerList),
@@ -87,7 +87,7 @@ pub(super) enum Response {
     Replicas { replicas: Vec<Replica>, next: Option<GroupId>, is_changing: bool },
     Records(Vec<Record>),
     Written(Command),
-    Holdings(Holdings),
+    Holdings(RangeReports),
     Creations(BTreeMap<GroupId, Creations>),
 }
 
@@ -119,7 +119,7 @@ pub(super) struct Replica {
 /// The other places that may hold data, besides a node's replicas, and whether the node's store is
 /// outdated.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Holdings {
+pub(super) struct RangeReports {
     /// Whether an operator has kept the node's store even though it has lost data.
     pub(super) is_outdated: bool,
     /// The directories of the stores that the node has set aside.

@@ -6,7 +6,7 @@
 //! it.
 
 use super::coordinator::{self, VALUE};
-use super::messages::Holdings;
+use super::messages::RangeReports;
 use super::messages::{Attempt, NodeFacts, Order, Progress, Replica, Request, Response, Stage};
 use super::{Node, fenced};
 use crate::control::Registry;
@@ -52,8 +52,8 @@ struct Participant {
     attempt: RefCell<Attempt>,
     progress: RefCell<Progress>,
     data_dir: PathBuf,
-    /// The fields of `Holdings` that follow from the configuration.
-    holdings: Holdings,
+    /// The fields of `RangeReports` that follow from the configuration.
+    holdings: RangeReports,
     /// The notice that asks the operator for a recovery, while the node runs with an outdated
     /// store.
     outdated: RefCell<Option<Notice>>,
@@ -66,10 +66,10 @@ pub fn start(registry: &Registry, router: &Router, config: &Config, notices: &No
     let is_outdated = node.store().is_some() && files().exists(&config.data_dir.join(aside::KEPT));
     let message =
         "it runs with an outdated store that an operator has kept; run `ringleader recover`";
-    let holdings = Holdings {
+    let holdings = RangeReports {
         has_archive: config.archive.is_some(),
         has_regions: config.other_regions().is_ok_and(|it| !it.is_empty()),
-        ..Holdings::default()
+        ..RangeReports::default()
     };
     let participant = Rc::new(Participant {
         node: node.clone(),
@@ -167,7 +167,7 @@ impl Participant {
             Request::Holdings => {
                 let (is_outdated, set_aside) =
                     (self.outdated.borrow().is_some(), aside::list(&self.data_dir));
-                return Ok(Response::Holdings(Holdings {
+                return Ok(Response::Holdings(RangeReports {
                     is_outdated,
                     set_aside,
                     ..self.holdings.clone()

@@ -110,7 +110,7 @@ impl Plan {
         rewound.extend(plan.forced_groups.iter().map(|it| it.group));
         let is_outdated =
             |id| plan.outdated_nodes.iter().any(|&it| survey.groups[&id].on_node(it).is_some());
-        let chosen = survey.holdings_of(&best, |id| rewound.contains(&id) || is_outdated(id));
+        let chosen = survey.range_reports_of(&best, |id| rewound.contains(&id) || is_outdated(id));
         for ((group, position), range) in lost_ranges(&chosen) {
             let info = &best[&group].parts[position].info;
             affected.insert(&info.name);

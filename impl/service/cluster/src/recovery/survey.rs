@@ -1,7 +1,7 @@
 //! Asks the surviving nodes what they hold.
 
 use super::Node;
-use super::messages::Holdings;
+use super::messages::RangeReports;
 use super::messages::{Attempt, NodeFacts, Replica, Request, Response, ask, not_understood};
 use ringleader_core::control::{NodeState, Overview};
 use ringleader_core::host::{GroupId, NodeId, PeerList};
@@ -89,8 +89,8 @@ pub(super) struct Survey {
     pub(super) is_changing: bool,
     /// Whether the cluster is at feature level 6.
     pub(super) has_history: bool,
-    /// The `Holdings` of each node. Only the first survey asks for them.
-    pub(super) holdings: BTreeMap<NodeId, Holdings>,
+    /// The `RangeReports` of each node. Only the first survey asks for them.
+    pub(super) holdings: BTreeMap<NodeId, RangeReports>,
 }
 
 impl Survey {

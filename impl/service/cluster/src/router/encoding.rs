@@ -6,7 +6,7 @@ use ringleader_core::session_token::Position;
 use ringleader_item::TableName;
 use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
 use ringleader_node::{Cluster, RefusedBecause};
-use ringleader_platform::clock::{doubted_gap_ms, unix_ms};
+use ringleader_platform::clock::{held_gap_ms, unix_ms};
 use ringleader_state::codec::{self, EncodeError, NoResult};
 use ringleader_table::request::{self, Answer, Found, Operation, Read, Session};
 use ringleader_wire::Command;
@@ -21,7 +21,7 @@ pub struct Encoder {
     level: FeatureLevel,
     era: Era,
     now_unix_ms: u64,
-    doubted_gap_ms: u64,
+    held_gap_ms: u64,
     index_lag_ms: u32,
     session: Option<Session>,
 }
@@ -32,7 +32,7 @@ impl Encoder {
             level: cluster.identity().level,
             era,
             now_unix_ms: unix_ms(),
-            doubted_gap_ms: doubted_gap_ms(),
+            held_gap_ms: held_gap_ms(),
             index_lag_ms: index_lag.as_millis().try_into().unwrap_or(u32::MAX),
             session: None,
         }
@@ -77,7 +77,7 @@ impl Encoder {
         }
         let mut command = request::Command::new(operation, self.now_unix_ms);
         (command.index_lag_ms, command.session) = (self.index_lag_ms, self.session);
-        command.doubted_gap_ms = self.doubted_gap_ms;
+        command.held_gap_ms = self.held_gap_ms;
         codec::encode_command(command, self.level).map_err(not_encodable)
     }
 
@@ -199,7 +199,7 @@ mod tests {
         level: FeatureLevel::FIRST,
         era: Era(0),
         now_unix_ms: 0,
-        doubted_gap_ms: 0,
+        held_gap_ms: 0,
         index_lag_ms: 0,
         session: None,
     };

@@ -7,7 +7,7 @@
 //! groups stay asleep.
 
 use super::changes;
-use super::redating::{may_redate, next_redating, redate};
+use super::retimestamping::{may_retimestamp, next_retimestamping, retimestamp};
 use crate::router::Router;
 use crate::router::encoding;
 use ringleader_core::host::GroupId;
@@ -44,7 +44,7 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
 /// The pause after an attempt to re-timestamp data that a wrong clock has written.
-const REDATING_RETRY_MS: u64 = 500;
+const RETIMESTAMPING_RETRY_MS: u64 = 500;
 
 /// How often a leader searches for timestamps in the future. A search is needed because another
 /// node's wrong clock can write such timestamps without making any work due.
@@ -65,10 +65,10 @@ pub async fn run(
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     let backfill_turn = changes::BackfillTurn::default();
-    let (recovering, redating) = (Busy::default(), Busy::default());
+    let (recovering, retimestamping) = (Busy::default(), Busy::default());
     // Wait for a checked clock, because the time decides what has expired.
     while router.await_clock().await.is_err() {}
-    let (mut previous_ms, mut could_redate) = (0_u64, may_redate(&node));
+    let (mut previous_ms, mut could_retimestamp) = (0_u64, may_retimestamp(&node));
     let mut searched = Instant::now();
     loop {
         // Check again on every tick, because the clocks can start to disagree at any time.
@@ -78,13 +78,15 @@ pub async fn run(
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
         previous_ms = now_ms;
         let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
-        if std::mem::replace(&mut could_redate, may_redate(&node)) != could_redate || is_set_back {
+        if std::mem::replace(&mut could_retimestamp, may_retimestamp(&node)) != could_retimestamp
+            || is_set_back
+        {
             node.groups().into_iter().for_each(|group| schedule.note(group, 0));
         }
         if searched.elapsed() >= MISDATING_INTERVAL {
             searched = Instant::now();
             let led = node.groups().into_iter().filter(|&group| leads(&node, group));
-            led.filter(|&group| next_redating(&router, group).is_some())
+            led.filter(|&group| next_retimestamping(&router, group).is_some())
                 .for_each(|group| schedule.note(group, 0));
         }
         let due = std::iter::from_fn(|| schedule.take_due(until_ms)).take(TICK_GROUPS_MAX);
@@ -94,9 +96,9 @@ pub async fn run(
                 continue;
             }
             also(group);
-            if next_redating(&router, group).is_some() {
-                schedule.note(group, now_ms + REDATING_RETRY_MS);
-                redating.spawn(group, Box::pin(redate(router.clone(), group)));
+            if next_retimestamping(&router, group).is_some() {
+                schedule.note(group, now_ms + RETIMESTAMPING_RETRY_MS);
+                retimestamping.spawn(group, Box::pin(retimestamp(router.clone(), group)));
             }
             let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
             if node.reader(group).read_eventual(is_open) == Some(true) {

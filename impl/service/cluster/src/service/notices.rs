@@ -73,9 +73,8 @@ impl Notices {
         let mut current = Vec::from_iter(
             ringleader_platform::clock::pending_step().map(|it| (Condition::ClockStep, it)),
         );
-        current.extend(
-            ringleader_platform::clock::doubted_gap().map(|it| (Condition::ClockDoubted, it)),
-        );
+        current
+            .extend(ringleader_platform::clock::held_gap().map(|it| (Condition::ClockDoubted, it)));
         current.extend(
             ringleader_platform::clock::dispute().map(|it| (Condition::ClocksDisagree, it)),
         );

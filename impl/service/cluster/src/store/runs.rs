@@ -2,7 +2,7 @@
 //! tell the node's directory from an old copy.
 
 use super::{Directory, REPAIR_ADVICE, write_durably};
-use ringleader_core::host::witness::Runs;
+use ringleader_core::host::data_loss::Runs;
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::{Random, files};
 use std::io::{self, ErrorKind};

@@ -3,7 +3,7 @@
 
 use super::compare::{Answer, ask, describe};
 use super::reply::{ClockReport, NodeClock};
-use super::{dispute, doubted_gap, keeper, moment, pending_step, unix_ms, update};
+use super::{dispute, held_gap, keeper, moment, pending_step, unix_ms, update};
 use crate::peer_service::PeerService;
 use crate::system::task::concurrently;
 use crate::system::{paced, paced_timeout, since_boot_ms};
@@ -67,8 +67,7 @@ pub async fn document(node: &Node) -> ClockReport {
         let vote = votes.iter().find(|it| it.0 == id);
         NodeClock { id: id.0, ahead_ms: vote.map(|it| it.1.own.saturating_sub(used)) }
     };
-    let problems: Vec<_> =
-        [dispute(), pending_step(), doubted_gap()].into_iter().flatten().collect();
+    let problems: Vec<_> = [dispute(), pending_step(), held_gap()].into_iter().flatten().collect();
     let nodes = nodes(node).into_iter().map(row).collect();
     ClockReport { time_ms, problems, nodes, not_accepted_by: None }
 }

@@ -1,8 +1,8 @@
 //! Asks some peers for their time, and passes the answers to the node's [`Timekeeper`].
 
 use super::{
-    REMEDY, accept, ahead, deviation, doubted_gap, findings, is_checked, keeper, moment,
-    note_release, offset_ms, pending_step, saved, update,
+    REMEDY, accept, ahead, deviation, findings, held_gap, is_checked, keeper, moment, note_release,
+    offset_ms, pending_step, saved, update,
 };
 use crate::peer_service::{PeerService, has_few_services};
 use crate::system::task::spawn_until_stopped;
@@ -70,7 +70,7 @@ async fn watch(node: Node<NodeState>) {
             if std::mem::replace(&mut was_off, is_off()) != was_off {
                 report(was_off);
             }
-            let warning = pending_step().or_else(doubted_gap);
+            let warning = pending_step().or_else(held_gap);
             if is_checked() && !std::mem::replace(&mut has_warned, warning.is_some()) {
                 warning.inspect(|it| tracing::warn!("{it}; {REMEDY}"));
             }

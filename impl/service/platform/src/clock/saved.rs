@@ -55,7 +55,7 @@ pub(super) async fn keep(data_dir: PathBuf) {
             last.is_some_and(|(at, stored)| {
                 now - at < INTERVAL_MS
                     && agree(stored.offset(), clock.offset())
-                    && stored.doubted_gap().is_some() == clock.doubted_gap().is_some()
+                    && stored.held_gap().is_some() == clock.held_gap().is_some()
                     && stored.pending_step_ms().is_some() == clock.pending_step_ms().is_some()
             })
         };

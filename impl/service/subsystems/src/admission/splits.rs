@@ -4,7 +4,7 @@
 use super::catalog::pieces_of;
 use super::{Admission, HEAT_LIFETIME};
 use ringleader_cluster::control::LoadAdvisor;
-use ringleader_core::control::{Cut, Extent, Holding};
+use ringleader_core::control::{Cut, Extent, RangeReport};
 use ringleader_core::host::GroupId;
 use ringleader_state::control::source_of;
 
@@ -23,12 +23,12 @@ impl LoadAdvisor for Admission {
             .is_some_and(|at| at.elapsed() < HEAT_LIFETIME)
     }
 
-    fn relieve(&self, group: GroupId, holdings: &mut [Holding]) {
+    fn relieve(&self, group: GroupId, holdings: &mut [RangeReport]) {
         let is_overloaded = group.is_home() && self.load_percent() >= OVERLOADED_PERCENT;
         if !is_overloaded || self.node.peers().is_empty() {
             return;
         }
-        let rate = |holding: &Holding| u64::from(holding.reads) + u64::from(holding.writes);
+        let rate = |holding: &RangeReport| u64::from(holding.reads) + u64::from(holding.writes);
         let tables = holdings.iter_mut().filter(|it| it.extent.index.is_none() && rate(it) > 0);
         if let Some(busiest) = tables.max_by_key(|it| rate(it)) {
             busiest.cut = Some(Cut::Detach);

@@ -7,21 +7,21 @@
 //! | `backups` | on-demand backups |
 //! | `recovery` | point-in-time recovery, and which times it covers |
 //! | `restore` | both restores, with their overrides |
-//! | `revival` | the disaster restore of `ringleader backup`, which is not an AWS operation |
+//! | `disaster_restore` | the disaster restore of `ringleader backup`, which is not an AWS operation |
 //! | `export`, `import` | exports and imports |
 
 mod backups;
+mod disaster_restore;
 mod export;
 mod import;
 mod input;
 mod recovery;
 mod restore;
-mod revival;
 
-pub use revival::Revival;
+pub use disaster_restore::DisasterRestore;
 
+use super::backup_catalog::{Changes, Documents};
 use super::coordinator::{Coordinator, WAIT_MAX};
-use super::ledger::{Changes, Documents};
 use super::records::Kind;
 use super::records::{Job, Stage};
 use input::{Input, invalid};
@@ -218,7 +218,7 @@ impl Coordinator {
     /// Returns the job that the member `BackupArn`, `ExportArn` or `ImportArn` names.
     fn find_job(&self, input: Input<'_>, kind: &str, missing: ErrorKind) -> Result<Job, ApiError> {
         let (arn, table, id) = input.job_arn(kind, &format!("{kind}Arn"))?;
-        let job = self.ledger.job(id).filter(|job| {
+        let job = self.backup_catalog.job(id).filter(|job| {
             job.kind.name().eq_ignore_ascii_case(kind) && job.table_name().as_str() == table
         });
         // A deleted backup stays in the backup catalog until its files are gone, so hide it here.
@@ -239,7 +239,7 @@ impl Coordinator {
         if after.is_some_and(|it| it.len() != 112 || !it.bytes().all(|it| it.is_ascii_hexdigit())) {
             return Err(invalid("Invalid NextToken"));
         }
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let all = documents.jobs.values().rev().filter(|job| {
             job.kind.name() == kind && table.as_ref().is_none_or(|it| it == job.table_name())
         });
@@ -266,13 +266,14 @@ impl Coordinator {
     /// the job's failure, if any.
     async fn await_job(&self, job: &Job) -> Option<(String, String)> {
         for (stage, limit) in [(Stage::Copying, WAIT_MAX), (Stage::Ended, SMALL_JOB_MAX)] {
-            let has_reached =
-                || self.ledger.documents().jobs.get(&job.id).is_none_or(|it| it.stage >= stage);
+            let has_reached = || {
+                self.backup_catalog.documents().jobs.get(&job.id).is_none_or(|it| it.stage >= stage)
+            };
             if !self.until(limit, &has_reached).await {
                 break;
             }
         }
-        self.ledger.job(&job.id)?.failure
+        self.backup_catalog.job(&job.id)?.failure
     }
 
     async fn source_table(&self, name: Option<TableName>) -> Result<TableDetails, ApiError> {

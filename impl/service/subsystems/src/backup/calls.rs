@@ -2,7 +2,7 @@
 //! of partitions. They are encoded as JSON.
 
 use super::upload::Upload;
-use super::{Backups, LEDGER_GROUP, Revival, keys, unavailable};
+use super::{BACKUP_CATALOG_GROUP, Backups, DisasterRestore, keys, unavailable};
 use bytes::Bytes;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_cluster::router::{Consistency, Retries};
@@ -41,7 +41,7 @@ pub(super) enum Request {
     Prepare,
     /// Asks for the state of all archived tables and jobs.
     Report,
-    Revive(Revival),
+    Revive(DisasterRestore),
     Upload(Upload),
     /// Reports that a table may have journals that are not in the backup catalog. This request
     /// needs feature level 6.
@@ -62,7 +62,7 @@ pub(super) fn json(value: &impl Serialize) -> String {
 
 impl Request {
     fn group(&self) -> GroupId {
-        if let Self::Upload(upload) = self { upload.group } else { LEDGER_GROUP }
+        if let Self::Upload(upload) = self { upload.group } else { BACKUP_CATALOG_GROUP }
     }
 }
 
@@ -108,7 +108,10 @@ impl Backups {
 
     /// Starts a disaster restore, or finds the one that was started earlier, and describes its job
     /// in JSON.
-    pub async fn revive(&self, request: Revival) -> Result<String, ApiError> {
+    pub async fn restore_after_disaster(
+        &self,
+        request: DisasterRestore,
+    ) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Revive(request)).await
     }
 
@@ -211,7 +214,7 @@ impl Backups {
         } else {
             let coordinator = self.coordinator.borrow().upgrade();
             match coordinator {
-                Some(coordinator) if coordinator.ledger.is_current().await => {
+                Some(coordinator) if coordinator.backup_catalog.is_current().await => {
                     coordinator.respond(request).await
                 }
                 Some(_) | None => return Response::NotLeader(None),

@@ -63,7 +63,7 @@ impl Coordinator {
     /// Returns the other tables that have, or have had, point-in-time recovery. They are recognized
     /// by `since_ms`, which is set only when recovery is turned on or off.
     fn peers(&self, own: TableId) -> Vec<Peer<TableId>> {
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let others = documents.tables.values().filter(|it| it.id != own && it.since_ms > 0);
         let peers = others.map(|table| {
             let series =
@@ -85,7 +85,7 @@ impl Coordinator {
     /// replica, so they wake no group.
     async fn look_whether_idle(&self, id: TableId, wanted_ms: u64) {
         let (Some(name), now_ms) =
-            (self.ledger.documents().tables.get(&id).map(|it| it.name.clone()), unix_ms())
+            (self.backup_catalog.documents().tables.get(&id).map(|it| it.name.clone()), unix_ms())
         else {
             return;
         };
@@ -96,7 +96,7 @@ impl Coordinator {
         // The journals may be empty only because a round has just taken their records, so check
         // that the series is at rest.
         let is_at_rest = self
-            .ledger
+            .backup_catalog
             .documents()
             .tables
             .get(&id)

@@ -1,11 +1,11 @@
 //! Runs a task for each archived table and each job, for as long as this node leads group 0.
 
+use super::backup_catalog::BackupCatalog;
 use super::calls::Request;
-use super::ledger::Ledger;
 use super::records::{Job, Kind, Progress, Source, Stage};
 use super::table::Task;
 use super::turns::Turns;
-use super::{Backups, Error, LEDGER_GROUP};
+use super::{BACKUP_CATALOG_GROUP, Backups, Error};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::service::notices::{Condition, Notice};
@@ -44,7 +44,7 @@ const DELETING_TABLES_MAX: usize = 2;
 
 pub(super) struct Coordinator {
     pub(super) backups: Rc<Backups>,
-    pub(super) ledger: Ledger,
+    pub(super) backup_catalog: BackupCatalog,
     pub(super) tables: RefCell<BTreeMap<TableId, Rc<Task>>>,
     /// The jobs that have a task, each with the error that ended its last attempt, if any.
     pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
@@ -59,7 +59,7 @@ pub(super) struct Coordinator {
 /// Runs the coordinator whenever this node leads group 0. Never returns.
 pub(super) async fn run(backups: Rc<Backups>) {
     let node = &backups.service.node;
-    let leads = || node.leader(LEDGER_GROUP) == Some(node.id());
+    let leads = || node.leader(BACKUP_CATALOG_GROUP) == Some(node.id());
     loop {
         sleep(INTERVAL).await;
         if !leads()
@@ -68,8 +68,8 @@ pub(super) async fn run(backups: Rc<Backups>) {
         {
             continue;
         }
-        let ledger = match Ledger::load(&backups).await {
-            Ok(ledger) => ledger,
+        let backup_catalog = match BackupCatalog::load(&backups).await {
+            Ok(backup_catalog) => backup_catalog,
             Err(Error::Passing(_) | Error::Refused(_) | Error::LacksKey(_)) => continue,
             Err(Error::Final(_, cause)) => {
                 tracing::error!(cause, "the ledger of backups cannot be read");
@@ -79,7 +79,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
         };
         let coordinator = Rc::new(Coordinator {
             backups: Rc::clone(&backups),
-            ledger,
+            backup_catalog,
             tables: RefCell::default(),
             jobs: RefCell::default(),
             turns: Turns::new(),
@@ -89,23 +89,23 @@ pub(super) async fn run(backups: Rc<Backups>) {
         });
         backups.coordinator.replace(Rc::downgrade(&coordinator));
         // Dropping the set ends the tasks.
-        let (mut tasks, ledger) = (JoinSet::new(), &coordinator.ledger);
+        let (mut tasks, backup_catalog) = (JoinSet::new(), &coordinator.backup_catalog);
         tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_backups()));
         tasks.spawn_local(Box::pin(Rc::clone(&coordinator).watch_eras()));
-        while leads() && !ledger.is_stale() {
+        while leads() && !backup_catalog.is_stale() {
             coordinator.start_tasks(&mut tasks);
             while tasks.try_join_next().is_some() {}
-            if timeout(INTERVAL, ledger.changed.notified()).await.is_err() {
-                ledger.compare(Consistency::Eventual).await;
+            if timeout(INTERVAL, backup_catalog.changed.notified()).await.is_err() {
+                backup_catalog.compare(Consistency::Eventual).await;
             }
         }
-        ledger.abandon();
+        backup_catalog.abandon();
     }
 }
 
 impl Coordinator {
     fn start_tasks(self: &Rc<Self>, tasks: &mut JoinSet<()>) {
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let mut spawn = |task: LocalBoxFuture<()>| drop(tasks.spawn_local(task));
         for &id in documents.tables.keys() {
             self.tables.borrow_mut().entry(id).or_insert_with(|| {
@@ -144,7 +144,11 @@ impl Coordinator {
                 self.close_forgotten(id, &name).await.map_err(super::unavailable)?;
                 self.wake(id);
                 self.until(WAIT_MAX, &|| {
-                    self.ledger.documents().tables.get(&id).is_none_or(|it| it.guard.is_none())
+                    self.backup_catalog
+                        .documents()
+                        .tables
+                        .get(&id)
+                        .is_none_or(|it| it.guard.is_none())
                 })
                 .await;
                 Ok(String::new())
@@ -154,7 +158,9 @@ impl Coordinator {
                 Ok(Some(failure)) | Err(failure) => Err(super::unavailable(failure)),
             },
             Request::Report => Ok(reply::body(&self.report())),
-            Request::Revive(request) => self.revive(&request).await.map(|it| reply::body(&it)),
+            Request::Revive(request) => {
+                self.restore_after_disaster(&request).await.map(|it| reply::body(&it))
+            }
             Request::Upload(_) => Err(ringleader_cluster::router::encoding::not_understood()),
         }
     }
@@ -164,7 +170,7 @@ impl Coordinator {
     /// right one is not mounted.
     pub(super) async fn prepare_archive(&self) -> Result<(), ringleader_archive::Error> {
         let archive = self.backups.archive()?;
-        if self.ledger.documents().refers_to_files() {
+        if self.backup_catalog.documents().refers_to_files() {
             archive.check().await?;
         }
         // Wait for the cluster's id. A marker without the id could be stored after a later marker,
@@ -205,7 +211,7 @@ impl Coordinator {
     /// coordinator. Returns whether the condition holds.
     pub(super) async fn until(&self, limit: Duration, holds: &dyn Fn() -> bool) -> bool {
         let begun = Instant::now();
-        while !holds() && begun.elapsed() < limit && !self.ledger.is_stale() {
+        while !holds() && begun.elapsed() < limit && !self.backup_catalog.is_stale() {
             sleep(WAIT_INTERVAL).await;
         }
         holds()

@@ -80,7 +80,7 @@ impl Coordinator {
     /// is left to finish.
     pub(super) async fn give_up(&self, id: TableId, is_gone: bool) -> Result<(), Error> {
         let cause = if is_gone { "the table was deleted" } else { GIVEN_UP };
-        let update = self.ledger.update(|documents, changes| {
+        let update = self.backup_catalog.update(|documents, changes| {
             if let Some(table) = documents.tables.get(&id) {
                 changes.table(table).recovery_days = None;
             }

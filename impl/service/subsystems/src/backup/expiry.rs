@@ -41,7 +41,7 @@ impl Coordinator {
                 match self.next_expiry(id).await? {
                     Some(Expiry::Delete(series, below)) => break (series, below),
                     Some(Expiry::Withdraw(_)) => {}
-                    None => return Ok(self.ledger.table(id).is_none()),
+                    None => return Ok(self.backup_catalog.table(id).is_none()),
                 }
             };
             let (archive, turns) = (self.backups.archive()?.clone(), Rc::clone(&self.deleting));
@@ -73,7 +73,7 @@ impl Coordinator {
     async fn next_expiry(&self, id: TableId) -> Result<Option<Expiry<SeriesId>>, Error> {
         // Decide inside an update, so that the decision is ordered after the addition of every job
         // that was created from an earlier window.
-        let next = self.ledger.update(|documents, changes| {
+        let next = self.backup_catalog.update(|documents, changes| {
             let table = &documents.tables[&id];
             let read: Vec<_> = documents.jobs.values().filter_map(Job::window).collect();
             let next = table.retention().next_expiry(expiry_ms(), &read);

@@ -43,8 +43,9 @@ pub(super) fn no_bucket(error: &archive::Error) -> Error {
 impl Coordinator {
     pub(super) async fn run_job(self: Rc<Self>, id: String) {
         let (mut attempts, mut refusals) = (0, 0);
-        while let Some(job) = self.ledger.job(&id) {
-            let is_over = job.stage == Stage::Ended && !self.ledger.documents().has_expired(&job);
+        while let Some(job) = self.backup_catalog.job(&id) {
+            let is_over =
+                job.stage == Stage::Ended && !self.backup_catalog.documents().has_expired(&job);
             if is_over || job.awaits(job.table.description.id) {
                 break;
             }
@@ -123,7 +124,7 @@ impl Coordinator {
         else {
             return self.update_job(job, &|job| job.fail(code, cause)).await;
         };
-        let update = self.ledger.update(|documents, changes| {
+        let update = self.backup_catalog.update(|documents, changes| {
             let table = documents.tables.get(&window.series.table);
             if let Some(table) = table {
                 changes.table(table).damage = Some((window.series, cause.to_owned()));
@@ -149,7 +150,7 @@ impl Coordinator {
         job: &Job,
         change: &dyn Fn(&mut Job),
     ) -> Result<(), Error> {
-        let update = self.ledger.update(|documents, changes| {
+        let update = self.backup_catalog.update(|documents, changes| {
             if let Some(job) = documents.jobs.get(&job.id).filter(|it| it.stage == job.stage) {
                 change(changes.job(job));
             }
@@ -184,7 +185,7 @@ impl Coordinator {
             Stage::Ended if job.is_system_backup() && job.failure.is_none() => {
                 // Check the expiry again, because a restore from this backup may have begun in the
                 // meantime.
-                let update = self.ledger.update(|documents, changes| {
+                let update = self.backup_catalog.update(|documents, changes| {
                     if let Some(job) =
                         documents.jobs.get(&job.id).filter(|it| documents.has_expired(it))
                     {
@@ -196,7 +197,9 @@ impl Coordinator {
             Stage::Ended => {}
         }
         if job.stage == Stage::Ended || (job.stage == Stage::Cleaning && job.failure.is_none()) {
-            self.ledger.update(|_, changes| changes.jobs.insert(job.id.clone(), None)).await?;
+            self.backup_catalog
+                .update(|_, changes| changes.jobs.insert(job.id.clone(), None))
+                .await?;
         } else {
             self.update_job(job, &|job| {
                 (job.stage, job.ended_ms) = (Stage::Ended, Some(unix_ms()));

@@ -20,7 +20,7 @@ impl Coordinator {
         loop {
             sleep(PASS_INTERVAL).await;
             let ids: Vec<_> = self
-                .ledger
+                .backup_catalog
                 .documents()
                 .jobs
                 .values()
@@ -45,7 +45,7 @@ impl Coordinator {
             .backups
             .archive
             .as_ref()
-            .filter(|_| self.ledger.job(id).is_some_and(|it| is_open_question(&it)))
+            .filter(|_| self.backup_catalog.job(id).is_some_and(|it| is_open_question(&it)))
         else {
             return;
         };
@@ -74,7 +74,7 @@ impl Coordinator {
     }
 
     pub(super) async fn set_loss(&self, id: &str, loss: Option<Loss>) -> Result<(), Error> {
-        let update = self.ledger.update(|documents, changes| {
+        let update = self.backup_catalog.update(|documents, changes| {
             if let Some(job) = documents.jobs.get(id).filter(|it| it.is_finished_backup() && it.loss != loss) {
                 if let Some(Loss { cause, .. }) = &loss {
                     tracing::error!(backup = id, table = %job.table_name(), cause, "a backup cannot be restored");
@@ -91,15 +91,19 @@ impl Backups {
     pub(super) fn lost_backup(&self) -> Option<String> {
         let coordinator = self.coordinator.borrow().upgrade()?;
         let unreadable = coordinator.unreadable.borrow();
-        coordinator.ledger.documents().jobs.values().filter(|it| it.is_finished_backup()).find_map(
-            |job| {
+        coordinator
+            .backup_catalog
+            .documents()
+            .jobs
+            .values()
+            .filter(|it| it.is_finished_backup())
+            .find_map(|job| {
                 Some(format!(
                     "the backup {} of table {} cannot be restored: {}",
                     job.id,
                     job.table_name(),
                     job.loss.as_ref().map(|it| &it.cause).or(unreadable.get(&job.id))?
                 ))
-            },
-        )
+            })
     }
 }

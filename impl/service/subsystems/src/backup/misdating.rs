@@ -12,7 +12,7 @@ use super::records::Archived;
 use super::table::Gap;
 use ringleader_archive as archive;
 use ringleader_archive::manifest::{Round, Window, round_manifest};
-use ringleader_cluster::service::redating::may_redate;
+use ringleader_cluster::service::retimestamping::may_retimestamp;
 use ringleader_core::backup::retention::spare;
 use ringleader_platform::clock::unix_ms;
 use ringleader_table::check::{self, AHEAD_MAX_MS};
@@ -30,7 +30,7 @@ impl Coordinator {
         walk: &Walk,
     ) -> Result<bool, Error> {
         let (service, now_ms) = (&self.backups.service, unix_ms());
-        if !may_redate(&service.node) {
+        if !may_retimestamp(&service.node) {
             return Ok(false);
         }
         let is_ahead = |unix_ms: u64| unix_ms > now_ms + AHEAD_MAX_MS;

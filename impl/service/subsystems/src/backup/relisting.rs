@@ -36,7 +36,7 @@ impl Coordinator {
     async fn relist(&self, archive: &Archive, own: &Writer) -> Result<(), Error> {
         // Read the backup catalog first, so that a backup that is deleted in the meantime is not
         // added back.
-        let known: Vec<_> = self.ledger.documents().jobs.keys().cloned().collect();
+        let known: Vec<_> = self.backup_catalog.documents().jobs.keys().cloned().collect();
         let (mut stored, mut result) = (archive.backup_ids().await?, Ok(()));
         for id in known {
             if !stored.remove(&id) {
@@ -48,7 +48,7 @@ impl Coordinator {
             match archive.backup(&id).await {
                 Ok(backup) if backup.writer.as_ref().is_some_and(is_lost) => {
                     let job = finished_job(id, backup);
-                    let update = self.ledger.update(|documents, changes| {
+                    let update = self.backup_catalog.update(|documents, changes| {
                         if !documents.jobs.contains_key(&job.id) {
                             changes.job(&job);
                         }

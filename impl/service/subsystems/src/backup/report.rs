@@ -35,7 +35,7 @@ impl Archived {
 
 impl Coordinator {
     pub(super) fn report(&self) -> BackupReport {
-        let (documents, now_ms) = (self.ledger.documents(), expiry_ms());
+        let (documents, now_ms) = (self.backup_catalog.documents(), expiry_ms());
         let tables = documents.tables.values().map(|table| {
             let task = self.task(table.id).unwrap_or_default();
             let windows = table
@@ -114,7 +114,7 @@ impl Backups {
     /// On the coordinator, describes the first table that has not been archived for a while.
     pub(super) fn failure(&self) -> Option<String> {
         let coordinator = self.coordinator.borrow().upgrade()?;
-        coordinator.ledger.documents().tables.values().find_map(|table| {
+        coordinator.backup_catalog.documents().tables.values().find_map(|table| {
             let cause = coordinator.task(table.id)?.lasting_error()?;
             let state = if cause.starts_with(UNDELETED) { "" } else { " is not archived" };
             Some(format!("table {}{state}: {cause}", table.name))
@@ -124,7 +124,7 @@ impl Backups {
     /// On the coordinator, describes the first table whose recovery period has a gap.
     pub(super) fn gap(&self) -> Option<String> {
         let coordinator = self.coordinator.borrow().upgrade()?;
-        coordinator.ledger.documents().tables.values().find_map(|table| {
+        coordinator.backup_catalog.documents().tables.values().find_map(|table| {
             Some(format!(
                 "the recovery period of table {} has a gap: {}",
                 table.name,
@@ -136,7 +136,7 @@ impl Backups {
     /// In the text format of Prometheus. Only the coordinator has samples.
     pub fn write_metrics(&self, page: &mut Page) {
         let Some(coordinator) = self.coordinator.borrow().upgrade() else { return };
-        let (documents, now_ms) = (coordinator.ledger.documents(), unix_ms());
+        let (documents, now_ms) = (coordinator.backup_catalog.documents(), unix_ms());
         // Leave out deleted tables, which may still have files after another table has taken their
         // name.
         let current =

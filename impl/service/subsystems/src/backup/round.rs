@@ -104,7 +104,7 @@ impl Coordinator {
         debug_assert!(series.unpublished.is_none(), "the manifest of the last round would be lost");
         let (timeline, era) = (series.timeline, self.era());
         let waiting: Vec<_> = self
-            .ledger
+            .backup_catalog
             .documents()
             .jobs
             .values()
@@ -193,7 +193,7 @@ impl Coordinator {
     /// Returns the recovery period to record in a round. A deleted table keeps a period until its
     /// system backup is complete, because until then the series holds the table's latest state.
     fn recovery_days(&self, table: &Archived) -> Option<u64> {
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let is_deleting =
             documents.jobs.values().any(|job| job.is_system_backup() && job.holds(table.id));
         table.recovery_days.or(is_deleting.then_some(RECOVERY_DAYS_MAX))

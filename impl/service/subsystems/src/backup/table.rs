@@ -1,9 +1,9 @@
 //! The task of an archived table: it begins a series, runs its rounds, ends it, and deletes what has expired.
 
 use super::Error;
+use super::backup_catalog::{Changes, Documents};
 use super::coordinator::{Coordinator, RETRY_DELAY, WAIT_MAX};
 use super::groups::Walk;
-use super::ledger::{Changes, Documents};
 use super::misdating::MISDATED;
 use super::records::{Archived, Series, replicas_of, schema_of};
 use ringleader_archive::manifest::Window;
@@ -120,7 +120,7 @@ pub(super) fn wants_rounds(documents: &Documents, table: &Archived) -> bool {
 
 impl Coordinator {
     pub(super) async fn run_table(self: Rc<Self>, id: TableId, task: Rc<Task>) {
-        while let Some(table) = self.ledger.table(id) {
+        while let Some(table) = self.backup_catalog.table(id) {
             let begun = Instant::now();
             let stepped = self.step(&table, &task).await;
             let cause = stepped.as_ref().err().map(ToString::to_string);
@@ -164,7 +164,7 @@ impl Coordinator {
             return Ok(());
         }
         let is_open = |table: &Archived| table.series.as_ref().is_some_and(|it| !it.is_closing);
-        let Some(table) = self.ledger.table(id).filter(is_open) else { return Ok(()) };
+        let Some(table) = self.backup_catalog.table(id).filter(is_open) else { return Ok(()) };
         let cause = "the archive fell behind by more than half of the free space on the disk";
         self.break_off(&table, &Gap::Incomplete(cause.to_owned())).await
     }
@@ -172,13 +172,16 @@ impl Coordinator {
     /// Waits briefly until every acknowledged write of a table can be restored. This takes two
     /// rounds: one finds the latest clock of the groups, and the next seals that time.
     pub(super) async fn catch_up(&self, id: TableId) {
-        self.until(WAIT_MAX, &|| self.task(id).is_some() || self.ledger.table(id).is_none()).await;
+        self.until(WAIT_MAX, &|| {
+            self.task(id).is_some() || self.backup_catalog.table(id).is_none()
+        })
+        .await;
         let Some(task) = self.task(id) else { return };
         let wanted = task.begun.get() + 2;
         task.wanted.set(wanted);
         task.wake.notify_one();
         let has_window =
-            || self.ledger.table(id).is_none_or(|it| !it.windows(expiry_ms()).is_empty());
+            || self.backup_catalog.table(id).is_none_or(|it| !it.windows(expiry_ms()).is_empty());
         self.until(WAIT_MAX, &|| task.succeeded.get() >= wanted && has_window()).await;
     }
 
@@ -190,7 +193,7 @@ impl Coordinator {
         change: &dyn Fn(&Documents, &mut Changes, &Archived),
     ) -> Result<(), Error> {
         Ok(self
-            .ledger
+            .backup_catalog
             .update(|documents, changes| change(documents, changes, &documents.tables[&id]))
             .await?)
     }
@@ -205,7 +208,7 @@ impl Coordinator {
             (None, None) => Stage::Idle,
         };
         let step = {
-            let documents = self.ledger.documents();
+            let documents = self.backup_catalog.documents();
             next_step(
                 stage,
                 wants_rounds(&documents, table),
@@ -293,7 +296,7 @@ impl Coordinator {
 
     /// Returns whether a request, a job or a copy of the table is waiting for the next step.
     fn is_urgent(&self, id: TableId, task: &Task) -> bool {
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let table = documents.tables.get(&id).filter(|it| it.recovery_days.is_some());
         let timeline = table.and_then(|it| it.series.as_ref()).map(|it| it.timeline);
         task.succeeded.get() < task.wanted.get()
@@ -335,7 +338,7 @@ impl Coordinator {
                 .get(&id)
                 .is_some_and(|it| it.guard.is_some() || wants_rounds(documents, it))
         };
-        if backups.archive.is_none() || is_known(&self.ledger.documents()) {
+        if backups.archive.is_none() || is_known(&self.backup_catalog.documents()) {
             return Ok(None);
         }
         let walk = backups
@@ -348,7 +351,7 @@ impl Coordinator {
         {
             // Use a new series number, so that the files of the forgotten series stay in the
             // archive.
-            let update = self.ledger.update(|documents, changes| {
+            let update = self.backup_catalog.update(|documents, changes| {
                 if !is_known(documents) {
                     let (series, new) = (
                         next_series(documents, id, &walk, self.era()),

@@ -13,7 +13,7 @@ use super::{Global, unavailable};
 use ringleader_api::ApiError;
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::router::encoding::not_understood;
-use ringleader_cluster::service::redating::may_redate;
+use ringleader_cluster::service::retimestamping::may_retimestamp;
 use ringleader_core::global::MemberId;
 use ringleader_core::history::{Acquaintance, Mark};
 use ringleader_platform::clock::unix_ms;
@@ -147,7 +147,7 @@ impl Global {
     /// stamps so that they are later than the existing ones.
     pub(super) fn needed_shift(&self, share: &Share<'_>) -> Option<u64> {
         let is_ahead = share.latest > latest_sound_us(share.replication?.shift());
-        (is_ahead && may_redate(&self.service.node))
+        (is_ahead && may_retimestamp(&self.service.node))
             .then(|| share.latest.saturating_sub(unix_ms().saturating_mul(1_000)))
     }
 

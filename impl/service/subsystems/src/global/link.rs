@@ -14,7 +14,7 @@ use ringleader_platform::config::{Config, tls};
 use ringleader_platform::limits::REGION_CONNECTIONS_MAX;
 use ringleader_platform::peer_service::PeerService;
 use ringleader_platform::system::task::spawn;
-use ringleader_platform::system::{Call, connect, mishap, too_slow};
+use ringleader_platform::system::{Call, connect, failpoint, too_slow};
 use ringleader_platform::workers;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -257,9 +257,9 @@ impl Global {
         self.service.router.await_clock().await?;
         self.links.delay().await;
         self.check_not_cut()?;
-        let response = if let Some(mishap) = mishap(Call::Region) {
+        let response = if let Some(failpoint) = failpoint(Call::Region) {
             let errors = (unavailable("no connection"), unavailable("no answer"));
-            Box::pin(mishap.befall(self.links.send(region, body), errors)).await
+            Box::pin(failpoint.befall(self.links.send(region, body), errors)).await
         } else {
             self.links.send(region, body).await
         };

@@ -1,6 +1,6 @@
 //! Adds backups to the plan of a seed. These choices come from a separate random generator.
 
-use super::{CLIENTS, Change, FIRST_OPERATION_MS, Fault, Kind, Plan, Theme};
+use super::{CLIENTS, Change, FIRST_OPERATION_MS, Fault, Kind, Plan, Profile};
 use super::{PlannedFault, PlannedOperation, Preset};
 use crate::random::Random;
 use ringleader_node::system::Limit;
@@ -37,13 +37,13 @@ impl Plan {
     pub(super) fn add_backups(&mut self, preset: Preset, end_ms: u64) {
         use Job::{Export, Import, OnDemand, Restore};
         let (random, setup) = (&mut Random::fork(self.setup.seed, 9), &mut self.setup);
-        let fifths = match setup.theme {
+        let fifths = match setup.profile {
             // Much of the time-dependent logic is in the archive.
-            Theme::Around(Fault::ClockSteps | Fault::DaysPass) => 4,
-            _ if setup.second_theme.is_some() => 3,
-            Theme::Errors => 3,
-            Theme::Large | Theme::Wide => 1,
-            Theme::Plain | Theme::Regions | Theme::Around(_) => 2,
+            Profile::Around(Fault::ClockSteps | Fault::DaysPass) => 4,
+            _ if setup.second_profile.is_some() => 3,
+            Profile::Errors => 3,
+            Profile::Large | Profile::Wide => 1,
+            Profile::Plain | Profile::Regions | Profile::Around(_) => 2,
         };
         let is_chosen = random.below(5) < fifths && !setup.is_crowded && setup.tables > 0;
         if !(preset == Preset::Backups || preset == Preset::All && is_chosen) {
@@ -51,7 +51,7 @@ impl Plan {
         }
         setup.backlog_bytes = Some(if random.below(4) == 0 { 6_000 } else { AMPLE_BACKLOG_BYTES });
         setup.limits.insert(Limit::ArchiveFile, random.pick(&[128, 700, 700, 4_000]));
-        if matches!(setup.theme, Theme::Large | Theme::Wide) {
+        if matches!(setup.profile, Profile::Large | Profile::Wide) {
             setup.limits.insert(Limit::ArchiveFile, 1 << 20);
         }
         // If the clocks have almost no skew, a restore must match its requested time almost
@@ -59,9 +59,9 @@ impl Plan {
         setup.skew_ms = random.pick(&[1, setup.skew_ms, setup.skew_ms]);
 
         let jobs = [OnDemand, Restore, Restore, Import, Export, Export, Export, Export, Export];
-        let (jobs, count) = match (preset, setup.theme) {
+        let (jobs, count) = match (preset, setup.profile) {
             (Preset::Backups, _) => (&jobs[..], 14),
-            (_, Theme::Errors) => (&jobs[..6], 8),
+            (_, Profile::Errors) => (&jobs[..6], 8),
             _ => (&jobs[..], 5),
         };
         for _ in 0..count {
@@ -74,7 +74,7 @@ impl Plan {
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
         }
-        if setup.kv_tables > 0 && matches!(setup.theme, Theme::Plain | Theme::Errors) {
+        if setup.kv_tables > 0 && matches!(setup.profile, Profile::Plain | Profile::Errors) {
             let (client, kind) = (setup.clients() - 1, Kind::Job(Job::Kv));
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms.midpoint(FIRST_OPERATION_MS));
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
@@ -100,7 +100,7 @@ impl Plan {
                 let fault = random.pick(&[Fault::Crash, Fault::Pause, Fault::Partition]);
                 (fault, random.pick(&["entry: load", "entry: load", "entry: seal", "bucket: put"]))
             } else {
-                (any_of_buckets(random, setup.theme), "bucket: put")
+                (any_of_buckets(random, setup.profile), "bucket: put")
             };
             self.faults.push(PlannedFault {
                 at_ms: random.between(FIRST_OPERATION_MS, end_ms),
@@ -122,7 +122,7 @@ impl Plan {
                 fault: if random.below(2) == 0 {
                     Fault::BucketOutage
                 } else {
-                    any_of_buckets(random, setup.theme)
+                    any_of_buckets(random, setup.profile)
                 },
                 duration_ms: random.pick(&[900, 5_000, 5_000]),
                 seed: random.draw(),
@@ -168,9 +168,9 @@ impl Plan {
 }
 
 /// Chooses a fault of the object store. Wrong answers are chosen less often than missing answers.
-fn any_of_buckets(random: &mut Random, theme: Theme) -> Fault {
+fn any_of_buckets(random: &mut Random, profile: Profile) -> Fault {
     let mut all = Fault::OF_BUCKETS.map(|it| it.0).to_vec();
-    if random.below(3) > 0 || theme == Theme::Errors {
+    if random.below(3) > 0 || profile == Profile::Errors {
         all.retain(|it| !matches!(it, Fault::EmptyReplies | Fault::ShortListings));
     }
     random.pick(&all)

@@ -1,6 +1,6 @@
 //! The kinds of faults, and when those of a seed strike.
 
-use super::{FIRST_OPERATION_MS, Kind, RegionFault, Setup, Theme, some_of};
+use super::{FIRST_OPERATION_MS, Kind, Profile, RegionFault, Setup, some_of};
 use crate::random::Random;
 
 /// The kinds of faults, and the operator's changes of the cluster.
@@ -23,10 +23,10 @@ pub(in crate::server) enum Fault {
     Drift,
     ClockStep,
     /// Failpoints make internal calls fail or stall, on one machine or on all.
-    Mishaps,
+    Failpoints,
     /// Failpoints make a share of all internal calls fail, for as long as the clients of items are
     /// working.
-    SteadyMishaps,
+    SteadyFailpoints,
     /// The followers on one machine store entries, but do not learn that the entries are committed.
     Lag,
     SlowDisk,
@@ -115,7 +115,7 @@ impl Fault {
         (Self::ClockStep, "fault: clock step"),
         (Self::SlowDisk, "fault: slow disk"),
         (Self::HungDisk, "fault: hung disk"),
-        (Self::Mishaps, "fault: mishaps of inner calls"),
+        (Self::Failpoints, "fault: failpoints of inner calls"),
         (Self::Lag, "fault: lagging replicas"),
         (Self::Repair, "fault: repair of a sound node"),
         (Self::FullDisk, "fault: full disk"),
@@ -130,7 +130,7 @@ impl Fault {
 
     /// The faults that occur at most once in a run.
     const SINGLE: [(Self, &'static str); 18] = [
-        (Self::SteadyMishaps, "fault: steady mishaps of inner calls"),
+        (Self::SteadyFailpoints, "fault: steady failpoints of inner calls"),
         (Self::RollingRestart, "fault: rolling restart"),
         (Self::SmallDisk, "fault: new node with a small disk"),
         (Self::MoreCopies, "fault: more copies"),
@@ -242,7 +242,7 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
         // The longest duration is enough for the control plane to replace a node's replicas.
         durations = &[50, 50, 300, 300, 900, 900, 2_000, 5_000];
     }
-    if setup.theme == Theme::Errors {
+    if setup.profile == Profile::Errors {
         count = count.min(random.pick(&[0, 3]));
     }
     if setup.spares_nodes {
@@ -269,7 +269,7 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
 
 /// Plans failpoint periods, which most seeds have. Many periods begin together with some multi-step
 /// work, and one period may span the whole run.
-pub(super) fn plan_mishaps(
+pub(super) fn plan_failpoints(
     setup: &Setup,
     triggers: &[&'static str],
     end_ms: u64,
@@ -278,21 +278,21 @@ pub(super) fn plan_mishaps(
     let (count, is_steady) =
         random.pick(&[(0, false), (0, false), (4, false), (1, true), (2, true)]);
     // In a run with regions, times count from the creation of the table.
-    let first_ms = if setup.theme == Theme::Regions { 0 } else { FIRST_OPERATION_MS };
+    let first_ms = if setup.profile == Profile::Regions { 0 } else { FIRST_OPERATION_MS };
     let is_steady = is_steady
-        || setup.theme == Theme::Errors
-        || setup.theme == Theme::Regions && count == 0 && random.below(2) == 0;
+        || setup.profile == Profile::Errors
+        || setup.profile == Profile::Regions && count == 0 && random.below(2) == 0;
     let steady = is_steady.then(|| PlannedFault {
         at_ms: first_ms,
         trigger: None,
-        fault: Fault::SteadyMishaps,
+        fault: Fault::SteadyFailpoints,
         duration_ms: end_ms.saturating_sub(first_ms),
         seed: random.draw(),
     });
     let plan = |_| PlannedFault {
         at_ms: random.between(FIRST_OPERATION_MS / 2, (end_ms * 2 / 3).max(FIRST_OPERATION_MS)),
         trigger: (random.below(2) == 0).then(|| random.pick(triggers)),
-        fault: random.pick(&[Fault::Mishaps, Fault::Mishaps, Fault::Mishaps, Fault::Lag]),
+        fault: random.pick(&[Fault::Failpoints, Fault::Failpoints, Fault::Failpoints, Fault::Lag]),
         duration_ms: random.pick(&[300, 1_500, 1_500, 4_000]),
         seed: random.draw(),
     };
@@ -395,7 +395,7 @@ pub(super) fn plan_old_disk(setup: &mut Setup, faults: &mut Vec<PlannedFault>) {
         setup.copied_at_start = Some(random.pick(&[1, 1, 2, 3]));
     }
     let (at_ms, duration_ms) = (random.between(2_000, 3_500), random.pick(&[20, 200, 500]));
-    for other in faults.iter_mut().filter(|it| it.fault != Fault::SteadyMishaps) {
+    for other in faults.iter_mut().filter(|it| it.fault != Fault::SteadyFailpoints) {
         other.at_ms = at_ms + 2 * duration_ms + 1_000 + other.at_ms / 2;
     }
     let (fault, seed) = (Fault::OldDisk, random.draw());

@@ -1,10 +1,10 @@
 //! The plan of a run with several regions. Its times count from when the first region has its table.
 
-use super::faults::plan_mishaps;
+use super::faults::plan_failpoints;
 use super::{
     AMPLE_BACKLOG_BYTES, FOUNDERS, Fault, Kind, LARGEST_PADDING_BYTES, Plan, PlannedFault,
 };
-use super::{PlannedOperation, Preset, Setup, Theme, some_of};
+use super::{PlannedOperation, Preset, Profile, Setup, some_of};
 use crate::random::Random;
 use ringleader_node::system::Limit;
 
@@ -125,7 +125,7 @@ impl Plan {
             old_padding_bytes: if is_heavy { LARGEST_PADDING_BYTES } else { 1 },
         };
         let mut setup = Setup {
-            theme: Theme::Regions,
+            profile: Profile::Regions,
             regions: Some(regions),
             users: usize::from(random.below(4) == 0),
             backlog_bytes: (random.below(4) == 0 && !is_heavy).then_some(AMPLE_BACKLOG_BYTES),
@@ -179,7 +179,7 @@ impl Plan {
         }
         operations.sort_by_key(|it| it.at_ms);
         let mut faults = plan_faults(random, end_ms);
-        faults.extend(plan_mishaps(&setup, &TRIGGERS, end_ms));
+        faults.extend(plan_failpoints(&setup, &TRIGGERS, end_ms));
         if random.below(10) == 0 {
             let (at_ms, fault) = (random.between(end_ms / 4, end_ms / 2), Fault::ClockSteps);
             faults.push(PlannedFault {

@@ -7,8 +7,8 @@ use super::items::{CONTENDED, LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
 use crate::server::connection::Reply;
 use crate::server::exemptions::Exemption;
+use crate::server::failpoints::{CALL_GAP_MS_MAX, SEPARATION_MS_MIN};
 use crate::server::machine::{Ending, Sequel};
-use crate::server::mishaps::{CALL_GAP_MS_MAX, SEPARATION_MS_MIN};
 use crate::server::plan::REGION_NAMES;
 use crate::server::settle::each_replica;
 use crate::server::workload::{Outcome, list};
@@ -57,7 +57,7 @@ impl Run {
             longest_ms = longest_ms.max(joined.end.min(until) - joined.start);
         }
         longest_ms > SEPARATION_MS_MIN
-            || self.worlds.iter().any(|it| it.mishaps.separated_ms.get() >= Some(from))
+            || self.worlds.iter().any(|it| it.failpoints.separated_ms.get() >= Some(from))
     }
 
     /// Returns a region's floor, in milliseconds. The floor guarantees that all regions have every

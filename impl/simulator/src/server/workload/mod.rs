@@ -29,7 +29,7 @@ pub(super) use validity::Outcome;
 use super::connection::{Connections, NO_ANSWER, Reply};
 use super::history::{Access, Finding, History, Key, Level, Operation};
 use super::machine::Machine;
-use super::plan::{CLIENTS, Change, Kind, PlannedOperation, Theme};
+use super::plan::{CLIENTS, Change, Kind, PlannedOperation, Profile};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
 use ringleader_api::{header, session, streams::TARGET_PREFIX as STREAMS_PREFIX};
@@ -164,7 +164,7 @@ impl Workload {
         (plan, end_ms): (Vec<PlannedOperation>, u64),
     ) {
         let mut client = Client::new(&world, Rc::clone(&self), number);
-        let is_followed = number < CLIENTS || world.setup.theme == Theme::Errors;
+        let is_followed = number < CLIENTS || world.setup.profile == Profile::Errors;
         let _at_work = is_followed.then(|| Rc::clone(&world.at_work));
         if world.setup.has_sessions && number < CLIENTS + world.setup.tables {
             client.connections.token = Some(session::NEW.to_owned());
@@ -323,13 +323,13 @@ impl Client {
     /// some runs use as many as the request allows. `limits` gives that maximum, first for small
     /// items and then for the largest items.
     fn many_keys(&mut self, usual: u64, limits: [usize; 2]) -> Vec<(Rc<Table>, Key)> {
-        let theme = self.world.setup.theme;
-        if !matches!(theme, Theme::Wide | Theme::Large) || self.percent(60) {
+        let profile = self.world.setup.profile;
+        if !matches!(profile, Profile::Wide | Profile::Large) || self.percent(60) {
             return self.some_keys(usual);
         }
         let table = self.any_table();
         let mut keys: Vec<_> = table.keys().map(|key| (Rc::clone(&table), key)).collect();
-        while keys.len() > limits[usize::from(theme == Theme::Large)] {
+        while keys.len() > limits[usize::from(profile == Profile::Large)] {
             keys.swap_remove(self.random.index(keys.len()));
         }
         self.world.record.count("request: at its limit");

@@ -6,7 +6,7 @@ use super::validity::Outcome;
 use super::writes::Form;
 use super::{Client, list};
 use crate::server::connection::Reply;
-use crate::server::plan::{Change, Theme};
+use crate::server::plan::{Change, Profile};
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -199,7 +199,7 @@ impl Client {
             }
             Change::EnableExpiry | Change::Capacity => {}
         }
-        if self.world.setup.theme == Theme::Errors {
+        if self.world.setup.profile == Profile::Errors {
             let table = Rc::clone(&self.shared.tables.borrow()[&slot]);
             Box::pin(self.use_everywhere(&table)).await;
         }

@@ -2,7 +2,7 @@
 
 use crate::random::Random;
 use crate::server::history::Key;
-use crate::server::plan::{Setup, Theme};
+use crate::server::plan::{Profile, Setup};
 use serde_json::{Map, Value, json};
 use std::cell::{Cell, RefCell};
 
@@ -130,7 +130,9 @@ impl Table {
             partition_attribute: earlier.map_or(attribute, |it| it.partition_attribute),
             has_sort_key,
             // The limit of an item's size includes its entry in a local index.
-            has_local_index: has_sort_key && random.below(2) == 0 && setup.theme != Theme::Large,
+            has_local_index: has_sort_key
+                && random.below(2) == 0
+                && setup.profile != Profile::Large,
             partition_keys: if is_small { 1 } else { setup.partition_keys },
             extra_indexes: setup.extra_indexes,
             life: Cell::new(Life::Active),

@@ -6,7 +6,7 @@ use super::{Client, Workload, list};
 use crate::server::connection::Reply;
 use crate::server::exemptions::Exemption;
 use crate::server::history::{Access, History, Key, Level};
-use crate::server::plan::{LARGEST_PADDING_BYTES, Theme};
+use crate::server::plan::{LARGEST_PADDING_BYTES, Profile};
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -130,7 +130,7 @@ impl Client {
         let (mut item, value) =
             (Value::from(table.key(key)), self.shared.items.borrow().len() as u64);
         let mut padding_bytes = self.world.setup.padding_bytes;
-        if self.world.setup.theme == Theme::Large {
+        if self.world.setup.profile == Profile::Large {
             padding_bytes = self.random.pick(&[padding_bytes, 20_000, LARGEST_PADDING_BYTES]);
         }
         (item["v"], item["pad"]) = (number(value), text("~".repeat(padding_bytes)));
@@ -413,7 +413,7 @@ impl Client {
             // A retry may take a different route than the first attempt, as it would at a router
             // that has just started.
             let forgets_map = is_crowded && self.percent(50);
-            self.world.mishaps.forgets_map.set(forgets_map);
+            self.world.failpoints.forgets_map.set(forgets_map);
         }
         let span = span.expect("there was an attempt");
         self.record_writes(name, writes, outcome, span);
@@ -442,7 +442,7 @@ impl Client {
         // Clients often read what they have just written, especially after a failure.
         if outcome == Outcome::Done
             && (attempts > 1
-                || self.percent(if self.world.setup.theme == Theme::Errors { 50 } else { 10 }))
+                || self.percent(if self.world.setup.profile == Profile::Errors { 50 } else { 10 }))
         {
             for write in writes.iter().rev().take(4) {
                 self.query_key(&write.table, write.key, true).await;

@@ -2,7 +2,7 @@
 
 use crate::shop;
 use ringleader_core::changes::{Shard, ShardId};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{
@@ -26,13 +26,13 @@ pub(crate) struct Groups {
     pub(crate) sent: Vec<Delivery>,
 }
 
-fn roster() -> PeerList {
+fn peer_list() -> PeerList {
     PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)])
 }
 
 fn open(view: View) -> Tables<View> {
     let mut tables = Tables::open(view).unwrap();
-    tables.set_members(roster().membership());
+    tables.set_members(peer_list().membership());
     tables
 }
 
@@ -116,13 +116,20 @@ impl Groups {
     /// Detaches a source, or splits the partition that owns the token `after`.
     pub(crate) fn fork(&mut self, source: Source, after: Token) -> v3::Answer {
         let group = self.owner(&source, after);
-        let birth =
-            Birth::new(GroupId(128 + self.all.len() as u64), roster(), roster().membership());
+        let initial_config = InitialConfig::new(
+            GroupId(128 + self.all.len() as u64),
+            peer_list(),
+            peer_list().membership(),
+        );
         if group == HOME {
-            return self.apply(group, partition::Operation::Detach { source, birth });
+            return self
+                .apply(group, partition::Operation::Detach { source, birth: initial_config });
         }
         let epoch = self.all[group].partitions()[0].placement.owned.unwrap().epoch;
-        self.apply(group, partition::Operation::Split { source, epoch, after, birth })
+        self.apply(
+            group,
+            partition::Operation::Split { source, epoch, after, birth: initial_config },
+        )
     }
 
     /// Changes the table in its home group only.

@@ -139,8 +139,8 @@ impl Cold {
         let answer = self
             .measure(kind.clone(), group, factor, |it| it.execute(it.applied().next(), &command));
         assert!(!matches!(answer, Answer::Rejected(_) | Answer::Moved(_)), "{kind}: {answer:?}");
-        if let Some((birth, view)) = self.groups.all.get_mut(&group).unwrap().take_fork() {
-            self.groups.open(birth.group, &view);
+        if let Some((initial_config, view)) = self.groups.all.get_mut(&group).unwrap().take_fork() {
+            self.groups.open(initial_config.group, &view);
         }
         answer
     }

@@ -1,7 +1,7 @@
 //! The groups of one table in one store with very little memory, so that many reads are pending.
 
 use crate::shop::{name, shop};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Consumed, Item, Page, Scan, TableDescription};
@@ -31,10 +31,10 @@ pub(crate) fn token(key: &Item) -> Token {
     token_of(orders().definition.key_schema.key_of_attributes(&key).unwrap().as_bytes())
 }
 
-pub(crate) fn birth(group: GroupId) -> Birth {
-    let roster = PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)]);
-    let expected = roster.membership();
-    Birth::new(group, roster, expected)
+pub(crate) fn initial_config(group: GroupId) -> InitialConfig {
+    let peer_list = PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)]);
+    let expected = peer_list.membership();
+    InitialConfig::new(group, peer_list, expected)
 }
 
 /// Repeats a call while it is pending.
@@ -71,7 +71,7 @@ impl Groups {
 
     pub(crate) fn open(&mut self, group: GroupId, view: &View) {
         let mut tables = patiently(&self.store, || Tables::open(view.clone()));
-        tables.set_members(birth(group).expected);
+        tables.set_members(initial_config(group).expected);
         self.all.insert(group, tables);
     }
 
@@ -117,8 +117,8 @@ impl Groups {
         let tables = self.all.get_mut(&group).unwrap();
         let index = tables.applied().next();
         let answer = patiently(&self.store, || tables.apply_v3(index, command));
-        if let Some((birth, view)) = tables.take_fork() {
-            self.open(birth.group, &view);
+        if let Some((initial_config, view)) = tables.take_fork() {
+            self.open(initial_config.group, &view);
         }
         answer
     }
@@ -152,12 +152,12 @@ impl Groups {
     /// the new group.
     pub(crate) fn fork(&mut self, after: Token) -> GroupId {
         let (parent, child) = (self.owner(after), GroupId(127 + self.all.len() as u64));
-        let (source, birth) = (source(), birth(child));
+        let (source, initial_config) = (source(), initial_config(child));
         let operation = if parent == HOME {
-            partition::Operation::Detach { source, birth }
+            partition::Operation::Detach { source, birth: initial_config }
         } else {
             let epoch = self.info(parent).placement.owned.unwrap().epoch;
-            partition::Operation::Split { source, epoch, after, birth }
+            partition::Operation::Split { source, epoch, after, birth: initial_config }
         };
         self.run(parent, operation);
         child

@@ -1,6 +1,6 @@
 //! Fences, sessions, schema changes and split advice.
 
-use crate::partitions::groups::{Groups, HOME, birth, orders, source, token};
+use crate::partitions::groups::{Groups, HOME, initial_config, orders, source, token};
 use crate::shop::*;
 use ringleader_core::group::Membership;
 use ringleader_core::host::GroupId;
@@ -40,10 +40,10 @@ fn rejected(refusal: Refusal) -> v3::Answer {
 fn a_fork_happens_once_and_only_as_expected() {
     let mut groups = with_customers(1);
     let split = |epoch, child| {
-        let (epoch, birth) = (Epoch(epoch), birth(GroupId(child)));
-        Operation::Split { source: source(), epoch, after: MIDDLE, birth }
+        let (epoch, initial_config) = (Epoch(epoch), initial_config(GroupId(child)));
+        Operation::Split { source: source(), epoch, after: MIDDLE, birth: initial_config }
     };
-    let detach = Operation::Detach { source: source(), birth: birth(FIRST) };
+    let detach = Operation::Detach { source: source(), birth: initial_config(FIRST) };
     assert!(matches!(refusal(groups.run(HOME, split(0, 128))), ForkRefusal::Stale(_)));
     groups.all.get_mut(&HOME).unwrap().set_members(Membership::default());
     assert_eq!(refusal(groups.run(HOME, detach.clone())), ForkRefusal::MembersChanged);
@@ -55,7 +55,7 @@ fn a_fork_happens_once_and_only_as_expected() {
     assert!(matches!(refusal(groups.run(FIRST, split(2, 129))), ForkRefusal::Stale(_)));
     groups.run(FIRST, split(1, 129));
     assert!(matches!(refusal(groups.run(FIRST, split(1, 130))), ForkRefusal::Stale(_)));
-    let create = Operation::CreateGroup { birth: birth(GroupId::CONTROL) };
+    let create = Operation::CreateGroup { birth: initial_config(GroupId::CONTROL) };
     groups.run(HOME, create.clone());
     assert_eq!(refusal(groups.run(HOME, create)), ForkRefusal::GroupExists);
     groups.restart();

@@ -43,7 +43,10 @@ pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMa
 }
 
 /// Sends the pending repair snapshot, in a single part.
-pub(super) fn donate(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
+pub(super) fn send_repair_snapshot(
+    node: &mut Node<GroupProtocol>,
+    out: &mut Outbox<GroupProtocol>,
+) {
     let (to, mark) = offer(node).expect("there is something to give");
     let content = node.host.storage.commands().to_vec();
     node.host.snapshot_transfer = None;

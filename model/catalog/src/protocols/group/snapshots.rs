@@ -41,7 +41,7 @@ const CHECKPOINT: u8 = 0;
 const FLUSH: u8 = 1;
 const SWAP: u8 = 2;
 const WIPE: u8 = 3;
-const DONATE: u8 = 4;
+const SEND_REPAIR_SNAPSHOT: u8 = 4;
 const GIVE_UP: u8 = 5;
 
 impl Storage {
@@ -123,7 +123,7 @@ pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Ve
         chores.push(GIVE_UP);
     }
     if repair::offer(node).is_some() {
-        chores.push(DONATE);
+        chores.push(SEND_REPAIR_SNAPSHOT);
     }
     if protocol.mortal & 1 << node.id.0 != 0 && !wiped && !repaired {
         chores.push(WIPE);
@@ -146,8 +146,8 @@ pub(super) fn do_chore(
         }
         return;
     }
-    if chore == DONATE {
-        return repair::donate(node, out);
+    if chore == SEND_REPAIR_SNAPSHOT {
+        return repair::send_repair_snapshot(node, out);
     }
     if chore == GIVE_UP {
         return out.tell.extend(node.machine.learner().map(Told::Gone));
@@ -185,7 +185,7 @@ pub(super) fn describe_chore(chore: u8) -> String {
         CHECKPOINT => "its storage holds what is applied",
         FLUSH => "a snapshot is set aside, durably",
         WIPE => "its disk is wiped",
-        DONATE => "copies its state",
+        SEND_REPAIR_SNAPSHOT => "copies its state",
         GIVE_UP => "gives up on its stalled learner",
         _ => "the snapshot takes the state's place",
     }

@@ -52,7 +52,7 @@ struct Said {
 
 /// A generated event. `fit` turns it into a real input, relative to the replica's state.
 #[derive(Clone, Debug)]
-enum Stimulus {
+enum NodeEvent {
     Timer(Timer),
     Said(Said),
     Write(u8),
@@ -104,27 +104,27 @@ fn said() -> impl Strategy<Value = Said> {
     )
 }
 
-fn stimulus() -> impl Strategy<Value = Stimulus> {
+fn node_event() -> impl Strategy<Value = NodeEvent> {
     prop_oneof![
-        2 => prop_oneof![Just(Timer::Election), Just(Timer::Heartbeat)].prop_map(Stimulus::Timer),
-        1 => prop_oneof![Just(Timer::Quorum), Just(Timer::Transfer)].prop_map(Stimulus::Timer),
-        10 => said().prop_map(Stimulus::Said),
-        3 => any::<u8>().prop_map(Stimulus::Write),
-        3 => prop_oneof![2 => Just(Stimulus::Read), 1 => Just(Stimulus::ReadEventual)],
-        1 => (0_u8..4).prop_map(Stimulus::Transfer),
-        1 => (any::<bool>(), 0_u8..5).prop_map(|(add, id)| Stimulus::Change(add, id)),
-        4 => prop_oneof![any::<u8>(), Just(255)].prop_map(Stimulus::Persist),
-        2 => any::<u8>().prop_map(Stimulus::Apply),
+        2 => prop_oneof![Just(Timer::Election), Just(Timer::Heartbeat)].prop_map(NodeEvent::Timer),
+        1 => prop_oneof![Just(Timer::Quorum), Just(Timer::Transfer)].prop_map(NodeEvent::Timer),
+        10 => said().prop_map(NodeEvent::Said),
+        3 => any::<u8>().prop_map(NodeEvent::Write),
+        3 => prop_oneof![2 => Just(NodeEvent::Read), 1 => Just(NodeEvent::ReadEventual)],
+        1 => (0_u8..4).prop_map(NodeEvent::Transfer),
+        1 => (any::<bool>(), 0_u8..5).prop_map(|(add, id)| NodeEvent::Change(add, id)),
+        4 => prop_oneof![any::<u8>(), Just(255)].prop_map(NodeEvent::Persist),
+        2 => any::<u8>().prop_map(NodeEvent::Apply),
         2 => prop_oneof![
-            any::<u8>().prop_map(Stimulus::Checkpoint),
-            any::<bool>().prop_map(Stimulus::Snapshot),
+            any::<u8>().prop_map(NodeEvent::Checkpoint),
+            any::<bool>().prop_map(NodeEvent::Snapshot),
         ],
     ]
 }
 
 /// Generates arbitrary events. They often follow a prologue in which the replica becomes leader and
 /// commits an entry.
-fn stimuli() -> impl Strategy<Value = Vec<Stimulus>> {
+fn node_events() -> impl Strategy<Value = Vec<NodeEvent>> {
     let say = |kind| Said {
         from: 1,
         kind,
@@ -135,11 +135,11 @@ fn stimuli() -> impl Strategy<Value = Vec<Stimulus>> {
         entries: Vec::new(),
         other: Number::Near(0),
     };
-    let campaign = [Stimulus::Timer(Timer::Election), Stimulus::Persist(255)];
-    let success = [Stimulus::Said(say(1)), Stimulus::Write(0), Stimulus::Persist(255)];
-    let commit = [Stimulus::Said(say(4))];
+    let campaign = [NodeEvent::Timer(Timer::Election), NodeEvent::Persist(255)];
+    let success = [NodeEvent::Said(say(1)), NodeEvent::Write(0), NodeEvent::Persist(255)];
+    let commit = [NodeEvent::Said(say(4))];
     let prologue: Vec<_> = campaign.into_iter().chain(success).chain(commit).collect();
-    (prop::sample::select(Vec::from([0, 5, 6])), vec(stimulus(), 0..80)).prop_map(
+    (prop::sample::select(Vec::from([0, 5, 6])), vec(node_event(), 0..80)).prop_map(
         move |(length, others)| prologue[..length].iter().cloned().chain(others).collect(),
     )
 }
@@ -223,7 +223,7 @@ enum Asked {
     Install(SnapshotMark),
 }
 
-impl Stimulus {
+impl NodeEvent {
     /// Turns this event into an input that is based on the state of the replica and its driver.
     fn fit(&self, replica: &Replica, disk: &mut Disk, id: u64) -> Input<Replica> {
         let id = RequestId(id);
@@ -358,14 +358,14 @@ fn recover(config: &Config, disk: Recovered<Durable<u8>>) -> Replica {
 /// after it, and with the effects.
 fn run(
     (config, disk): (Config, Recovered<Durable<u8>>),
-    stimuli: &[Stimulus],
+    node_events: &[NodeEvent],
     mut check: impl FnMut(&Replica, (Tick, &Input<Replica>), &[Effect<Replica>], &Replica, Disk),
 ) {
     let mut replica = recover(&config, disk);
     let mut disk = Disk::default();
-    for (number, stimulus) in stimuli.iter().enumerate() {
+    for (number, node_event) in node_events.iter().enumerate() {
         let before = replica.clone();
-        let input = stimulus.fit(&replica, &mut disk, number as u64);
+        let input = node_event.fit(&replica, &mut disk, number as u64);
         let now = Tick(number as u64 * PACE);
         let effects = step(&mut replica, now, input.clone());
         for effect in &effects {
@@ -387,8 +387,8 @@ proptest! {
     /// No input causes a panic, violates an invariant between the fields, reverts a term, vote or
     /// commit, or makes an effect wait for an I/O that does not exist.
     #[test]
-    fn step_is_total(start in start(), stimuli in stimuli()) {
-        run(start, &stimuli, |before, _, effects, after, disk| {
+    fn step_is_total(start in start(), node_events in node_events()) {
+        run(start, &node_events, |before, _, effects, after, disk| {
             assert_eq!(replica_is_sound(after), Ok(()));
             assert!(before.term() <= after.term(), "terms never decrease");
             assert!(before.commit() <= after.commit(), "commit indexes never decrease");
@@ -413,12 +413,12 @@ proptest! {
     #[test]
     fn rebase_commutes_with_step(
         start in start(),
-        stimuli in stimuli(),
+        node_events in node_events(),
         often in 1_usize..5,
     ) {
         let mut twin = recover(&start.0, start.1.clone());
         let (mut origin, mut epoch, mut count) = (0, 0, 0);
-        run(start, &stimuli, |_, (now, input), effects, replica, disk| {
+        run(start, &node_events, |_, (now, input), effects, replica, disk| {
             let mut input = input.clone();
             if let Input::Persisted(io) = &mut input {
                 io.0 -= origin;
@@ -443,14 +443,14 @@ proptest! {
     #[test]
     fn rename_commutes_with_step(
         start in start(),
-        stimuli in stimuli(),
+        node_events in node_events(),
         names in Just([0_u8, 1, 2]).prop_shuffle(),
     ) {
         let name = |id: ReplicaId| names.get(usize::from(id.0)).map_or(id, |&new| ReplicaId(new));
         let (config, recovered) = start.clone();
         let durable = recovered.durable.rename(&name);
         let mut twin = recover(&config.rename(&name), Recovered { durable, ..recovered });
-        run(start, &stimuli, |_, (now, input), effects, replica, _| {
+        run(start, &node_events, |_, (now, input), effects, replica, _| {
             let mut input = input.clone();
             match &mut input {
                 Input::Told(told) => *told = told_under(&name, *told),

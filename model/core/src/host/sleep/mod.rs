@@ -121,8 +121,8 @@ pub struct Local<'a, C> {
 impl<'a, C: Clone + Debug + Eq + Ord + Hash> Local<'a, C> {
     /// The replica with these parts.
     #[must_use]
-    pub const fn new(id: GroupId, raft: &'a Group<C>, roster: &'a PeerList) -> Self {
-        Self { id, raft, roster }
+    pub const fn new(id: GroupId, raft: &'a Group<C>, peer_list: &'a PeerList) -> Self {
+        Self { id, raft, roster: peer_list }
     }
 
     fn node_of(&self, slot: ReplicaId) -> Option<NodeId> {

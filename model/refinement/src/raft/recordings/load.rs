@@ -38,7 +38,7 @@ pub(super) struct Batch {
 
 /// The history of one replica on one store, across all its restarts.
 pub(super) struct History {
-    pub(super) seat: PeerId,
+    pub(super) peer_id: PeerId,
     store: (NodeId, Option<u64>),
     pub(super) batches: VecDeque<Batch>,
 }
@@ -97,8 +97,8 @@ fn open(file: &Path) -> Result<(Header, Reader<BufReader<File>>)> {
 /// Returns whether a recorder could have written an event. Only two kinds of event are validated,
 /// because the replay uses their replica ids as indexes.
 fn is_possible(event: &Event) -> bool {
-    if let Event::Started(seat, disk) = event {
-        return seat.slot.0 < ReplicaSet::IDS && disk.log.is_sound();
+    if let Event::Started(peer_id, disk) = event {
+        return peer_id.slot.0 < ReplicaSet::IDS && disk.log.is_sound();
     }
     !matches!(event, Event::Logged(_, Write::Ballot { vote: Some(id), .. }) if id.0 >= ReplicaSet::IDS)
 }
@@ -106,14 +106,17 @@ fn is_possible(event: &Event) -> bool {
 impl Cluster {
     /// Describes a turn in which a replica halts, if there is one.
     pub(super) fn halt(&self) -> Option<(GroupId, String)> {
-        let in_batch = |seat: PeerId, batch: &Batch| {
+        let in_batch = |peer_id: PeerId, batch: &Batch| {
             batch.events.iter().find_map(|event| {
                 let Event::Halted(invariant) = event else { return None };
-                Some(format!("{}, replica {}, halts on {invariant:?}\n", batch.place, seat.slot.0))
+                Some(format!(
+                    "{}, replica {}, halts on {invariant:?}\n",
+                    batch.place, peer_id.slot.0
+                ))
             })
         };
         let in_history =
-            |it: &History| it.batches.iter().find_map(|batch| in_batch(it.seat, batch));
+            |it: &History| it.batches.iter().find_map(|batch| in_batch(it.peer_id, batch));
         self.groups.iter().find_map(|(group, all)| Some((*group, all.iter().find_map(in_history)?)))
     }
 
@@ -128,12 +131,12 @@ impl Cluster {
                 ensure!(is_possible(&event), "{place} has an impossible event");
                 let histories = self.groups.entry(group).or_default();
                 let starts = matches!(event, Event::Started(..));
-                if let Event::Started(seat, _) = event {
+                if let Event::Started(peer_id, _) = event {
                     let known =
-                        histories.iter().position(|it| (it.seat, it.store) == (seat, store));
+                        histories.iter().position(|it| (it.peer_id, it.store) == (peer_id, store));
                     current.insert(group, known.unwrap_or(histories.len()));
                     histories.extend(known.is_none().then(|| History {
-                        seat,
+                        peer_id,
                         store,
                         batches: VecDeque::new(),
                     }));

@@ -32,10 +32,10 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
         for (group, mut histories) in cluster.groups {
             // Replay only the first replica in each slot. The proved protocol does not cover a
             // replica that starts afresh under an old id.
-            histories.sort_by_key(|it| (it.seat.slot, it.seat.serial));
-            let pairs = histories.windows(2).map(|it| (it[0].seat.slot, it[1].seat.slot));
+            histories.sort_by_key(|it| (it.peer_id.slot, it.peer_id.serial));
+            let pairs = histories.windows(2).map(|it| (it[0].peer_id.slot, it[1].peer_id.slot));
             let reused: Vec<ReplicaId> = pairs.filter(|it| it.0 == it.1).map(|it| it.0).collect();
-            histories.dedup_by_key(|it| it.seat.slot);
+            histories.dedup_by_key(|it| it.peer_id.slot);
             partial += usize::from(!reused.is_empty());
             finding.add(&format!("group {}", group.0), replay(histories, &reused));
         }
@@ -96,13 +96,13 @@ fn beginning(histories: &[History]) -> Result<(LogEnd, ReplicaSet)> {
             (disk.log.end(), disk.vote.is_none() && disk.log.end() == disk.log.start());
         // The child of a split begins in term 1, after entry 1.
         if !is_unused || end.index.0 > 1 || disk.term != end.term {
-            bail!("replica {} has run before its first recording", history.seat.slot.0);
+            bail!("replica {} has run before its first recording", history.peer_id.slot.0);
         }
         origin = origin.max(end);
     }
     let states = histories
         .iter()
-        .flat_map(|it| it.batches.iter().map(|batch| (it.seat.slot, batch.reached)));
+        .flat_map(|it| it.batches.iter().map(|batch| (it.peer_id.slot, batch.reached)));
     let mut founders = states
         .filter_map(|(id, state)| state.filter(|it| it.end == origin && it.voters.contains(id)));
     Ok((origin, founders.next().map(|it| it.voters).unwrap_or_default()))
@@ -128,7 +128,7 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
     let (mut turns, mut before) = (0, None);
     while before.replace(turns) != Some(turns) {
         for replica in &mut replicas {
-            let id = replica.history.seat.slot;
+            let id = replica.history.peer_id.slot;
             while let Some(batch) =
                 replica.history.batches.pop_front_if(|it| group.awaited(id, it).is_none())
             {
@@ -145,7 +145,7 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
         }
     }
     let wait_of = |replica: &Replica| {
-        let (id, batch) = (replica.history.seat.slot, replica.history.batches.front()?);
+        let (id, batch) = (replica.history.peer_id.slot, replica.history.batches.front()?);
         Some((id, group.awaited(id, batch)?, batch.place))
     };
     match unexplained(&replicas.iter().filter_map(wait_of).collect::<Vec<_>>(), reused) {
@@ -180,7 +180,7 @@ impl Group {
     }
 
     fn replay(&mut self, replica: &mut Replica, batch: Batch) -> Result<()> {
-        let id = replica.history.seat.slot;
+        let id = replica.history.peer_id.slot;
         let mut events = batch.events;
         if let Some(Recorded::Started(_, disk)) = events.first() {
             self.start(replica, disk)?;
@@ -249,7 +249,7 @@ impl Group {
             rounds: 0,
             lease: None,
         };
-        let mut turn = self.mapping.turn(&mut self.run, replica.history.seat.slot, memory);
+        let mut turn = self.mapping.turn(&mut self.run, replica.history.peer_id.slot, memory);
         if replica.memory.replace(memory).is_none() {
             turn.event(Event::Wrote(Write::Ballot { term: disk.term, vote: None }))?;
         }
@@ -263,7 +263,7 @@ impl Group {
 impl Replica {
     /// Updates `has_state` from whatever a turn reveals about the kind of this replica.
     fn note_kind(&mut self, events: &[Recorded], reached: Option<State>, origin: LogEnd) {
-        let id = self.history.seat.slot;
+        let id = self.history.peer_id.slot;
         for event in events {
             if let Recorded::Received(_, Message::Trim { end, .. }) = event {
                 self.may_trim = self.may_trim.max(end.index);

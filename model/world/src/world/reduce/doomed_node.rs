@@ -15,7 +15,7 @@
 //!
 //! Source: left movers (Lipton, "Reduction: a method of proving properties of parallel programs", 1975).
 
-use crate::world::node::{Fsync, Node, Stimulus};
+use crate::world::node::{Fsync, Node, NodeEvent};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, State, World};
 
@@ -60,14 +60,14 @@ impl<P: Protocol> World<P> {
     pub(crate) fn spared_steps(&self, state: &State, action: &Action) -> usize {
         let crashes_left = state.crashes_left - u8::from(matches!(action, Action::Crash(_)));
         let slow = self.bounds.fsync.with_crashes_left(crashes_left);
-        let stimulus =
-            self.stimulus(state, action).filter(|_| self.is_spared(state, action, crashes_left));
-        let Some((id, what)) = stimulus else { return 0 };
+        let node_event =
+            self.node_event(state, action).filter(|_| self.is_spared(state, action, crashes_left));
+        let Some((id, what)) = node_event else { return 0 };
         let before = self.node(state.nodes[usize::from(id.0)]);
         let left = before.after(&self.protocol, &what, Fsync::Immediate).0.pending.len();
         let persist = |node: &Node<P>| {
             (node.pending.len() > left)
-                .then(|| node.after(&self.protocol, &Stimulus::Persist, slow).0)
+                .then(|| node.after(&self.protocol, &NodeEvent::Persist, slow).0)
         };
         std::iter::successors(Some(before.after(&self.protocol, &what, slow).0), persist).count()
             - 1

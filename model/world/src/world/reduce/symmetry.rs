@@ -12,7 +12,7 @@
 
 use crate::world::journal::Origin;
 use crate::world::network::{ENDS, link};
-use crate::world::node::Stimulus;
+use crate::world::node::NodeEvent;
 use crate::world::protocol::Protocol;
 use crate::world::reduce::permutation::Permutations;
 use crate::world::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
@@ -238,7 +238,7 @@ impl<P: Protocol> World<P> {
         action: &Action,
         permutation: usize,
     ) -> Option<Action> {
-        let (id, Stimulus::Request { id: name, request }) = self.stimulus(state, action)? else {
+        let (id, NodeEvent::Request { id: name, request }) = self.node_event(state, action)? else {
             return None;
         };
         let names = self.permutations().get(permutation);

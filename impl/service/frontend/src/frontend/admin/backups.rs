@@ -10,7 +10,7 @@ use hyper::{Method, StatusCode};
 use ringleader_item::TableName;
 use ringleader_platform::reply::{self, Refused};
 use ringleader_subsystems::backup::reply::{BackupStarted, JobState};
-use ringleader_subsystems::backup::{Refusal, Revival};
+use ringleader_subsystems::backup::{DisasterRestore, Refusal};
 use serde_json::{Value, json};
 use std::str::FromStr;
 
@@ -111,14 +111,16 @@ impl Server {
                 }))
             }
             Route::Restore => {
-                let request = Revival {
+                let request = DisasterRestore {
                     source: query.text("source")?.to_owned(),
                     point: query.parsed("round")?.zip(query.parsed("time")?),
                     target: query.name("table")?,
                     has_settings: query.parsed("settings")?.unwrap_or(true),
                     recovery_days: query.parsed("recovery_days")?,
                 };
-                Ok(reply::body(&document(backups.revive(request).await?.as_bytes())?))
+                Ok(reply::body(&document(
+                    backups.restore_after_disaster(request).await?.as_bytes(),
+                )?))
             }
             Route::CreateKv => {
                 let (table, name) = (query.text("table")?, query.name("name")?);

@@ -62,9 +62,9 @@ pub(super) async fn answer(
 
 async fn change(service: &Service, asked: Asked) -> (StatusCode, Document) {
     let Service { node, registry, .. } = service;
-    let has_roster =
+    let has_peer_list =
         node.report(asked.group).and_then(|it| it.roster).is_some_and(|it| it.version > 0);
-    let answer = if has_roster || registry.group(asked.group).is_some_and(|it| it.is_managed()) {
+    let answer = if has_peer_list || registry.group(asked.group).is_some_and(|it| it.is_managed()) {
         change_by_control_plane(registry, asked).await
     } else {
         change_here(service, asked).await

@@ -13,7 +13,7 @@ use ringleader_client::{Native, Outcome};
 use ringleader_cluster::router::directory::{Directory, Routes};
 use ringleader_cluster::service::comparison::Reader;
 use ringleader_core::control::Route;
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
+use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
@@ -119,12 +119,12 @@ impl Shop {
         let (group, info) = owner.unwrap();
         let peers = PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), store, 1)]);
         let child = GroupId(self.last_group.replace(self.last_group.get() + 1));
-        let birth = Birth::new(child, peers.clone(), peers.membership());
+        let initial_config = InitialConfig::new(child, peers.clone(), peers.membership());
         let (source, epoch) = (info.placement.source, info.placement.owned.unwrap().epoch);
         let fork = if info.is_home {
-            Operation::Detach { source, birth }
+            Operation::Detach { source, birth: initial_config }
         } else {
-            Operation::Split { source, epoch, after, birth }
+            Operation::Split { source, epoch, after, birth: initial_config }
         };
         let answer = self.other.write_in(group, fork.into()).await;
         let is_forked =

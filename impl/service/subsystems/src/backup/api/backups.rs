@@ -29,7 +29,7 @@ impl Coordinator {
         let (kind, replicas) = (Kind::Backup { name, is_system: false }, Some(replicas_of(&table)));
         let job = Job { replicas, ..self.new_job(kind, schema_of(table), Source::NextRound) };
         let id = job.table.description.id;
-        let added = self.ledger.update(|documents, changes| {
+        let added = self.backup_catalog.update(|documents, changes| {
             documents.add(changes, &job)?;
             let (name, known) = (job.table_name(), documents.tables.get(&id));
             // A recovery of the cluster may have given the table another name.
@@ -54,7 +54,7 @@ impl Coordinator {
     async fn confirm(&self, job: &Job) -> Result<u64, ApiError> {
         // Once a round has fixed the backup's time, that round has also guarded the table.
         let has_time = |job: &Job| !matches!(job.source, Source::NextRound);
-        if let Some(job) = self.ledger.job(&job.id).filter(|it| it.failure.is_none())
+        if let Some(job) = self.backup_catalog.job(&job.id).filter(|it| it.failure.is_none())
             && let has_journal = !has_time(&job)
             && paced_timeout(GUARD_READ_MAX, self.is_guarded(&job.table.description)).await
                 == Ok(true)
@@ -68,7 +68,7 @@ impl Coordinator {
                 format!("The backup has not begun: {cause}"),
             )
         };
-        let settled = self.ledger.update(|documents, changes| {
+        let settled = self.backup_catalog.update(|documents, changes| {
             let job = documents.jobs.get(&job.id).ok_or_else(|| refusal("it was deleted"))?;
             match &job.failure {
                 Some((code, cause)) if code == "TableNotFound" => {
@@ -99,7 +99,7 @@ impl Coordinator {
     }
 
     pub(super) async fn delete_backup(&self, input: Input<'_>) -> Answer {
-        let deleted = self.ledger.update(|documents, changes| {
+        let deleted = self.backup_catalog.update(|documents, changes| {
             let job = self.find_backup(input)?;
 
             if job.is_system_backup() {
@@ -127,7 +127,7 @@ impl Coordinator {
         if after.is_empty() && !start.is_empty() {
             return Err(invalid("Invalid ExclusiveStartBackupArn"));
         }
-        let documents = self.ledger.documents();
+        let documents = self.backup_catalog.documents();
         let mut rest = documents.jobs.values().filter(|job| {
             matches!(job.kind, Kind::Backup { .. })
                 && job.stage != Stage::Cleaning

@@ -59,7 +59,7 @@ impl Coordinator {
         input.text("ClientToken")?;
         let (view, prefix, request) =
             (view_of(input)?, input.prefix("S3Prefix")?, pick(input.json, &REPEATED));
-        if let Some(job) = self.ledger.documents().repeated("export", &request)? {
+        if let Some(job) = self.backup_catalog.documents().repeated("export", &request)? {
             return Ok(json!({ "ExportDescription": self.export_description(&job) }));
         }
         let arn = input.text("TableArn")?.unwrap_or_default();
@@ -75,7 +75,8 @@ impl Coordinator {
         let id = self.new_job_id();
         let kind = Kind::Export { bucket, export: Export { prefix, id: id.clone(), view } };
         let job = Job { id, request, ..self.new_job(kind, table, Source::Ready(point)) };
-        let job = self.ledger.update(|documents, changes| documents.add(changes, &job)).await??;
+        let job =
+            self.backup_catalog.update(|documents, changes| documents.add(changes, &job)).await??;
         self.await_job(&job).await;
         Ok(json!({ "ExportDescription": self.export_description(&job) }))
     }

@@ -77,7 +77,7 @@ impl Coordinator {
             ..self.new_job(Kind::Import { bucket, prefix, format }, table, Source::Nothing)
         };
         let is_taken = self.backups.table(job.table_name()).await?.is_some();
-        let added = self.ledger.update(|documents, changes| {
+        let added = self.backup_catalog.update(|documents, changes| {
             if is_taken && documents.repeated("import", &job.request)?.is_none() {
                 return Err(ApiError::new(
                     ErrorKind::ResourceInUse,

@@ -63,7 +63,7 @@ impl Coordinator {
             let closed = self.close_forgotten(*id, &definition.name).await;
             closed.map_err(|_| ApiError::outcome_unknown())?;
         }
-        let update = self.ledger.update(|documents, changes| {
+        let update = self.backup_catalog.update(|documents, changes| {
             let new = enables.then(|| Archived::new(*id, definition.name.clone()));
             let Some(table) = documents.tables.get(id).or(new.as_ref()) else { return };
             let table = changes.table(table);
@@ -103,7 +103,7 @@ impl Coordinator {
     /// Returns a table's entry in the backup catalog, if the table has point-in-time recovery.
     /// First tries to bring the archive up to `wanted_ms`, or up to the present if that is `None`.
     async fn recoverable(&self, id: TableId, wanted_ms: Option<u64>) -> Option<Archived> {
-        let find = || self.ledger.table(id).filter(|it| it.recovery_days.is_some());
+        let find = || self.backup_catalog.table(id).filter(|it| it.recovery_days.is_some());
         if find()?
             .windows(expiry_ms())
             .last()

@@ -190,7 +190,7 @@ impl Coordinator {
     /// Returns whether the backup catalog lists a backup. Fails if the backup is listed but cannot
     /// be restored.
     fn check_backup(&self, input: Input<'_>, id: &str) -> Result<bool, ApiError> {
-        if !self.ledger.documents().jobs.contains_key(id) {
+        if !self.backup_catalog.documents().jobs.contains_key(id) {
             return Ok(false);
         }
         let job = self.find_backup(input)?;
@@ -240,7 +240,7 @@ impl Coordinator {
         self.check_target(input.table("TargetTableName")?).await?;
         let mut origin = Origin::default();
         (origin.table_arn, origin.backup_arn) = (Some(backup.table_arn), Some(arn.to_owned()));
-        origin.unix_ms = self.ledger.job(id).map_or(backup.unix_ms, |job| job.started_ms);
+        origin.unix_ms = self.backup_catalog.job(id).map_or(backup.unix_ms, |job| job.started_ms);
         self.restore(input, &backup.schema, origin, Point::Backup(id.to_owned())).await
     }
 
@@ -277,7 +277,7 @@ impl Coordinator {
         self.keep_encryption(source).await?;
         let target = self.new_table(&self.overridden(source, input)?, origin)?;
         let job = self.new_job(Kind::Restore, target, Source::Ready(point.clone()));
-        let added = self.ledger.update(|documents, changes| {
+        let added = self.backup_catalog.update(|documents, changes| {
             if let Point::Backup(id) = &point {
                 self.check_backup(input, id)?;
             }
@@ -299,7 +299,7 @@ impl Coordinator {
             Some((code, message)) if code != "Cancelled" => {
                 Err(invalid(format!("The restore has failed: {message}")))
             }
-            None if self.ledger.job(&job.id).is_some_and(|it| it.stage == Stage::New) => {
+            None if self.backup_catalog.job(&job.id).is_some_and(|it| it.stage == Stage::New) => {
                 Err(ApiError::outcome_unknown())
             }
             Some(_) | None => Ok(()),

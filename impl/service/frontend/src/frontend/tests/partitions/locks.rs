@@ -10,7 +10,7 @@ use ringleader_table::two_phase::{self, Location};
 const STUCK: TransactionId = TransactionId::new(1, 1);
 
 impl Shop {
-    /// Locks the item in `ledger` permanently, for a transaction whose primary is in a group that
+    /// Locks the item in `backup_catalog` permanently, for a transaction whose primary is in a group that
     /// never starts.
     async fn lock_for_good(&self) -> Location {
         self.create_simple("void").await;
@@ -19,7 +19,7 @@ impl Shop {
         self.lock(STUCK, &primary, &entry()).await.unwrap()
     }
 
-    async fn ledger(&self) -> Value {
+    async fn backup_catalog(&self) -> Value {
         let scan = json!({"TableName": "ledger", "ProjectionExpression": "id"});
         self.ask("Scan", &scan).await["Items"].take()
     }
@@ -72,7 +72,7 @@ fn a_batch_leaves_only_the_locked_item_unprocessed() {
                 shop.ask("BatchWriteItem", &json!({"RequestItems": {"ledger": writes}})).await;
             assert_eq!(answer, json!({"UnprocessedItems": {"ledger": [put("entry")]}}));
         }
-        assert_eq!(shop.ledger().await, json!([id("free")]));
+        assert_eq!(shop.backup_catalog().await, json!([id("free")]));
     });
 }
 
@@ -90,7 +90,7 @@ fn a_locked_item_delays_only_its_own_expiry() {
         let specification = json!({"Enabled": true, "AttributeName": "until"});
         let enable = json!({"TableName": "ledger", "TimeToLiveSpecification": specification});
         shop.ask("UpdateTimeToLive", &enable).await;
-        until(async || shop.ledger().await == json!([id("entry")])).await;
+        until(async || shop.backup_catalog().await == json!([id("entry")])).await;
         let is_idle = |state: &NodeState| {
             let (tables, now_unix_ms) = (state.tables(), unix_ms());
             let proposal = tables.lookup(&request::Read::Maintenance { now_unix_ms });
@@ -106,7 +106,7 @@ fn a_locked_item_delays_only_its_own_expiry() {
             two_phase::Operation::Finish { transaction, decision, unix_ms: 0, items },
         )
         .await;
-        until(async || shop.ledger().await == json!([])).await;
+        until(async || shop.backup_catalog().await == json!([])).await;
     });
 }
 

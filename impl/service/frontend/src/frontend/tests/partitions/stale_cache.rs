@@ -5,7 +5,7 @@ use super::*;
 use ringleader_core::keyspace::Descriptor;
 
 impl Shop {
-    /// Returns a shop with the table `ledger`, and with `orders` split and cached by the API's
+    /// Returns a shop with the table `backup_catalog`, and with `orders` split and cached by the API's
     /// router.
     async fn cached() -> Self {
         let shop = Self::start().await;
@@ -39,7 +39,7 @@ fn numbered_colour() -> Value {
     item
 }
 
-fn with_ledger(order: &Value) -> Value {
+fn with_backup_catalog(order: &Value) -> Value {
     json!({"TransactItems": [
         {"Put": {"TableName": "orders", "Item": order}},
         {"Put": {"TableName": "ledger", "Item": {"id": {"S": "entry"}}}},
@@ -56,7 +56,7 @@ fn a_transaction_is_not_refused_for_an_index_that_is_deleted() {
         let update = json!({"TableName": "orders", "GlobalSecondaryIndexUpdates": deletion});
         shop.change_elsewhere("UpdateTable", &update).await;
         assert_eq!(
-            shop.ask("TransactWriteItems", &with_ledger(&numbered_colour())).await,
+            shop.ask("TransactWriteItems", &with_backup_catalog(&numbered_colour())).await,
             json!({})
         );
     });
@@ -71,7 +71,7 @@ fn a_transaction_is_not_refused_for_the_key_of_an_earlier_table() {
             {"Get": {"TableName": "ledger", "Key": {"id": {"S": "entry"}}}},
         ]});
         for (operation, request, expected) in [
-            ("TransactWriteItems", with_ledger(&key), json!({})),
+            ("TransactWriteItems", with_backup_catalog(&key), json!({})),
             ("TransactGetItems", gets, json!({"Responses": [{}, {}]})),
         ] {
             let replace = async |shop: &Shop| {
@@ -94,7 +94,7 @@ fn what_a_new_index_refuses_has_no_partial_effect_and_the_error_of_one_group() {
             "ledger": [{"PutRequest": {"Item": {"id": {"S": "entry"}}}}],
         }});
         for (operation, request) in
-            [("BatchWriteItem", batch), ("TransactWriteItems", with_ledger(&empty_colour))]
+            [("BatchWriteItem", batch), ("TransactWriteItems", with_backup_catalog(&empty_colour))]
         {
             let shop =
                 Shop::with_stale_cache(Shop::split_and_cache, Shop::add_index_elsewhere).await;

@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 use toml::{Table, Value};
 
 /// A scratch copy of the workspace, in which mutants are built.
-pub struct Workshop {
+pub struct ScratchWorkspace {
     root: PathBuf,
     /// The checkout's target directory.
     checkout_target: PathBuf,
@@ -52,16 +52,16 @@ const PARTS: [&str; 12] = [
 pub(super) const RETIRED_SIMULATION: [&str; 3] =
     ["--manifest-path", "released/sim/Cargo.toml", "--no-default-features"];
 
-impl Workshop {
+impl ScratchWorkspace {
     /// Makes the copy, or brings it up to date.
     ///
     /// # Errors
     ///
     /// If a file cannot be read or written.
     pub fn open(root: &Path) -> Result<Self> {
-        let workshop = Self::of(root);
-        workshop.restore()?;
-        Ok(workshop)
+        let scratch_workspace = Self::of(root);
+        scratch_workspace.restore()?;
+        Ok(scratch_workspace)
     }
 
     /// Computes the paths of a workspace's copy, without writing anything.

@@ -1,4 +1,4 @@
-//! The workload profiles (`Theme`) of ordinary seeds. A profile adds something that is too costly
+//! The workload profiles (`Profile`) of ordinary seeds. A profile adds something that is too costly
 //! or too drastic for every seed, on top of the seed's usual operations and faults. Some seeds have
 //! a second profile, which is a wrong time or a jump of days.
 
@@ -18,7 +18,7 @@ pub(in crate::server) const DISASTER_TAIL_MS: u64 = 1_500;
 pub(in crate::server) const CLOCK_SETTLING_MS: u64 = 7_000;
 
 /// The event that is counted for a seed with a second workload profile.
-pub(in crate::server) const TWO_THEMES: &str = "theme: two at once";
+pub(in crate::server) const TWO_PROFILES: &str = "profile: two at once";
 
 /// How long the survivors lag before a disaster, if a table is to be deleted and recreated during
 /// that time.
@@ -26,7 +26,7 @@ const RECREATING_MS: u64 = 3_000;
 
 /// The workload profile of a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::server) enum Theme {
+pub(in crate::server) enum Profile {
     Plain,
     Regions,
     /// Items are up to 400 KB, and requests are up to their size limit.
@@ -40,11 +40,15 @@ pub(in crate::server) enum Theme {
     Around(Fault),
 }
 
-impl Theme {
+impl Profile {
     /// The events that count the workload profiles in a batch. `Around` profiles are counted
     /// through their faults instead.
-    pub(in crate::server) const EVENTS: [&'static str; 4] =
-        ["theme: regions", "theme: large items", "theme: many items and indexes", "theme: errors"];
+    pub(in crate::server) const EVENTS: [&'static str; 4] = [
+        "profile: regions",
+        "profile: large items",
+        "profile: many items and indexes",
+        "profile: errors",
+    ];
 
     pub(super) fn of_seed(seed: u64) -> Self {
         match Random::fork(seed, 80).below(100) {
@@ -91,8 +95,8 @@ impl Theme {
 
 impl Setup {
     /// Returns whether `fault` is the fault of the first or the second workload profile.
-    pub(super) fn has_theme(&self, fault: Fault) -> bool {
-        self.theme == Theme::Around(fault) || self.second_theme == Some(fault)
+    pub(super) fn has_profile(&self, fault: Fault) -> bool {
+        self.profile == Profile::Around(fault) || self.second_profile == Some(fault)
     }
 
     /// If the log is never trimmed, makes its segments long enough for the longest append, as real
@@ -119,17 +123,17 @@ impl Setup {
         self.admission = None;
     }
 
-    pub(super) fn take_theme(&mut self, theme: Theme) {
+    pub(super) fn take_profile(&mut self, profile: Profile) {
         let random = &mut Random::fork(self.seed, 81);
-        self.theme = theme;
-        self.second_theme = theme.choose_second(self.seed);
-        match theme {
-            Theme::Large => {
+        self.profile = profile;
+        self.second_profile = profile.choose_second(self.seed);
+        match profile {
+            Profile::Large => {
                 self.make_room();
                 (self.tables, self.partition_keys) = (1, 13);
                 self.split_bytes = random.pick(&[0, 0, 2 << 20]);
             }
-            Theme::Wide => {
+            Profile::Wide => {
                 (self.tables, self.partition_keys, self.padding_bytes) = (1, 50, 20);
                 (self.admission, self.extra_indexes) = (None, random.pick(&[0, 3, 19]));
                 // Each index of a table that splits has groups of its own.
@@ -137,7 +141,7 @@ impl Setup {
                     if self.extra_indexes > 3 { 0 } else { random.pick(&[0, 8_000]) };
                 self.limits.extend([(Limit::Segment, 4 << 20), (Limit::Memory, 8 << 20)]);
             }
-            Theme::Errors => {
+            Profile::Errors => {
                 (self.home_groups, self.tables, self.kv_tables) = (2, 2, 1);
                 (self.has_router, self.favorite) = (true, self.router());
                 (self.roaming_percent, self.partition_keys) = (random.pick(&[6, 50]), 6);
@@ -147,24 +151,24 @@ impl Setup {
                 // Frequent flushes and fetches would only make the run slow.
                 self.limits.extend([(Limit::Checkpoint, 200_000), (Limit::Memory, 8 << 20)]);
             }
-            Theme::Around(fault) if fault.is_disaster() => {
+            Profile::Around(fault) if fault.is_disaster() => {
                 (self.joiners, self.has_router) = (random.pick(&[0, 2, 2]), true);
                 (self.favorite, self.fragile) = (self.router(), random.index(FOUNDERS));
                 self.split_bytes = self.split_bytes.max(1024);
                 self.features_percent[0] = 100;
             }
-            Theme::Plain | Theme::Regions | Theme::Around(_) => {}
+            Profile::Plain | Profile::Regions | Profile::Around(_) => {}
         }
     }
 }
 
 impl Plan {
     /// Adds the faults of the seed's workload profiles.
-    pub(super) fn add_themes(&mut self, end_ms: u64) {
-        self.add_first_theme(end_ms);
+    pub(super) fn add_profiles(&mut self, end_ms: u64) {
+        self.add_first_profile(end_ms);
         let random = &mut Random::fork(self.setup.seed, 85);
         let disaster_ms = self.faults.iter().find(|it| it.fault.is_disaster()).map(|it| it.at_ms);
-        if let Some(fault) = self.setup.second_theme {
+        if let Some(fault) = self.setup.second_profile {
             // The fault usually comes a while before a disaster, and otherwise overlaps the
             // disaster.
             let until_ms =
@@ -174,7 +178,7 @@ impl Plan {
             let (duration_ms, seed) = (random.pick(&[3_000, 6_000]), random.draw());
             self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms, seed });
         }
-        let outage_ms = self.have_wrong_time_believed(random);
+        let outage_ms = self.have_wrong_time_accepted(random);
         self.outlast_wrong_time();
         if let Some(at_ms) = outage_ms {
             // By this time the cluster has leaders again, so the new table gets the wrong date.
@@ -185,7 +189,7 @@ impl Plan {
 
     /// Usually adds a restart of all machines during a step of the clocks, so that the cluster
     /// accepts the wrong time. Returns the time of that restart, if there is one.
-    fn have_wrong_time_believed(&mut self, random: &mut Random) -> Option<u64> {
+    fn have_wrong_time_accepted(&mut self, random: &mut Random) -> Option<u64> {
         let step = self.faults.iter().find(|it| it.fault == Fault::ClockSteps);
         let at_ms = step.map(|it| it.at_ms + 20).filter(|_| random.below(3) > 0)?;
         let (fault, seed) = (Fault::Outage, random.draw());
@@ -220,16 +224,16 @@ impl Plan {
         }
     }
 
-    fn add_first_theme(&mut self, end_ms: u64) {
+    fn add_first_profile(&mut self, end_ms: u64) {
         let random = &mut Random::fork(self.setup.seed, 82);
-        if self.setup.theme == Theme::Errors && random.below(3) == 0 {
+        if self.setup.profile == Profile::Errors && random.below(3) == 0 {
             // Add a join or a drain, because moving replicas and keys uses other kinds of internal
             // calls.
             let (at_ms, fault) = (end_ms / 2, random.pick(&[Fault::Join, Fault::Drain]));
             let seed = random.draw();
             self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
         }
-        let Theme::Around(fault) = self.setup.theme else { return };
+        let Profile::Around(fault) = self.setup.profile else { return };
         let at_ms = FIRST_OPERATION_MS + random.between(end_ms / 5, end_ms / 2);
         let duration_ms = if fault == Fault::ClockSteps {
             random.pick(&[1_000, 6_000, 6_000])

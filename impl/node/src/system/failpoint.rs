@@ -10,7 +10,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The failpoints: the calls into which a simulator may inject a [`Mishap`].
+/// The failpoints: the calls into which a simulator may inject a [`Failpoint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Call {
@@ -27,7 +27,7 @@ pub enum Call {
 /// A failure that is injected into a [`Call`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Mishap {
+pub enum Failpoint {
     /// The call has no effect, and returns an error that says that a retry may succeed.
     Refused,
     /// The call has no effect, and returns an error that tells the caller to slow down.
@@ -64,8 +64,8 @@ pub enum Hint {
 /// Returns the failure to inject into a call, if any. Always returns `None` outside a simulator.
 #[inline]
 #[must_use]
-pub fn mishap(call: Call) -> Option<Mishap> {
-    simulated()?.mishap(call)
+pub fn failpoint(call: Call) -> Option<Failpoint> {
+    simulated()?.failpoint(call)
 }
 
 /// Returns whether a simulator withholds a hint.
@@ -81,7 +81,7 @@ pub(crate) fn stalest_replica(group: GroupId) -> Option<NodeId> {
     simulated()?.stalest_replica(group)
 }
 
-impl Mishap {
+impl Failpoint {
     /// Runs `call` with this failure injected. `refused` is the error for a call that definitely
     /// had no effect, and `unknown` is the error for a call that may have taken effect.
     ///

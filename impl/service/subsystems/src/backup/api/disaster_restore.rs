@@ -6,8 +6,8 @@
 //! the settings are stored in the job's request.
 
 use super::invalid;
+use crate::backup::backup_catalog::Documents;
 use crate::backup::coordinator::{Coordinator, RETRY_DELAY};
-use crate::backup::ledger::Documents;
 use crate::backup::records::{Job, Kind, RECOVERY_DAYS_MAX, Source, Stage};
 use crate::backup::reply::{RestoreSource, RestoreStarted};
 use crate::backup::unavailable;
@@ -29,7 +29,7 @@ const SOURCE: &str = "Source";
 const SETTINGS: &str = "Settings";
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Revival {
+pub struct DisasterRestore {
     /// The id of a backup or a series.
     pub source: String,
     /// The round and the time within its window to restore, if the source is a series.
@@ -51,7 +51,7 @@ impl Job {
 }
 
 impl Documents {
-    fn revivals<'a>(&'a self, target: &'a TableName) -> impl Iterator<Item = &'a Job> {
+    fn disaster_restores<'a>(&'a self, target: &'a TableName) -> impl Iterator<Item = &'a Job> {
         self.jobs
             .values()
             .filter(move |it| it.table_name() == target && it.request[SOURCE].is_object())
@@ -61,9 +61,9 @@ impl Documents {
 impl Coordinator {
     /// Starts a disaster restore and describes its job. If an earlier restore has created the
     /// target or is still doing so, describes that job instead.
-    pub(in crate::backup) async fn revive(
+    pub(in crate::backup) async fn restore_after_disaster(
         &self,
-        request: &Revival,
+        request: &DisasterRestore,
     ) -> Result<RestoreStarted, ApiError> {
         let target = &request.target;
         let table = self.backups.table(target).await?;
@@ -71,7 +71,8 @@ impl Coordinator {
             job.stage < Stage::Ended
                 || table.as_ref().is_some_and(|it| it.description().id == job.table.description.id)
         };
-        let earlier = self.ledger.documents().revivals(target).find(is_current).cloned();
+        let earlier =
+            self.backup_catalog.documents().disaster_restores(target).find(is_current).cloned();
         if earlier.as_ref().is_some_and(|it| it.failure.is_some())
             || table.as_ref().is_some_and(|it| it.report.extent.status == TableStatus::Deleting)
         {
@@ -85,9 +86,10 @@ impl Coordinator {
                 )));
             }
             None => {
-                let job = self.revival_job(request).await?;
-                let added = self.ledger.update(|documents, changes| {
-                    let running = documents.revivals(target).find(|it| it.is_running()).cloned();
+                let job = self.disaster_restore_job(request).await?;
+                let added = self.backup_catalog.update(|documents, changes| {
+                    let running =
+                        documents.disaster_restores(target).find(|it| it.is_running()).cloned();
                     running.map_or_else(|| documents.add(changes, &job), Ok)
                 });
                 (added.await??, false)
@@ -97,7 +99,7 @@ impl Coordinator {
         Ok(RestoreStarted { job: self.report_job(&job), source, earlier: is_earlier })
     }
 
-    async fn revival_job(&self, request: &Revival) -> Result<Job, ApiError> {
+    async fn disaster_restore_job(&self, request: &DisasterRestore) -> Result<Job, ApiError> {
         if request.recovery_days.is_some_and(|it| !(1..=RECOVERY_DAYS_MAX).contains(&it)) {
             return Err(invalid(format!("recovery_days must be from 1 to {RECOVERY_DAYS_MAX}")));
         }
@@ -134,7 +136,7 @@ impl Coordinator {
     /// restore, and the recovery period in days.
     async fn read_source(
         &self,
-        request: &Revival,
+        request: &DisasterRestore,
     ) -> Result<(Schema, Origin, Point, Option<u64>), ApiError> {
         let (id, backups, mut origin) = (&request.source, &self.backups, Origin::default());
         match (series_of(id), request.point) {
@@ -175,8 +177,10 @@ impl Coordinator {
             sleep(RETRY_DELAY).await;
         } else {
             // If this update fails, the next coordinator takes over.
-            let _ =
-                self.ledger.update(|_, changes| changes.job(&job).request[SETTINGS].take()).await;
+            let _ = self
+                .backup_catalog
+                .update(|_, changes| changes.job(&job).request[SETTINGS].take())
+                .await;
         }
         self.jobs.borrow_mut().remove(&job.id);
     }

@@ -18,7 +18,7 @@ impl<E: Engine> Tables<E> {
     /// any.
     #[doc(hidden)]
     #[must_use]
-    pub fn next_redating(&self, now_unix_ms: u64, index_lag_ms: u32) -> Option<Operation> {
+    pub fn next_retimestamping(&self, now_unix_ms: u64, index_lag_ms: u32) -> Option<Operation> {
         let limit = now_unix_ms.saturating_add(AHEAD_MAX_MS);
         let changes = &self.changes;
         if let Some((table, head)) = changes.heads.iter().find(|it| it.1.log.unix_ms() > limit) {
@@ -41,7 +41,7 @@ impl<E: Engine> Tables<E> {
         is_due.then_some(request::Operation::Propagate { limit: PROPAGATED_MAX })
     }
 
-    pub(super) fn redate_records(
+    pub(super) fn retimestamp_records(
         &self,
         batch: &mut WriteBatch,
         table: TableId,
@@ -75,17 +75,17 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Done)
     }
 
-    pub(super) fn redate(&self, batch: &mut WriteBatch) -> Result<(), Stop<E::Error>> {
+    pub(super) fn retimestamp(&self, batch: &mut WriteBatch) -> Result<(), Stop<E::Error>> {
         let now = batch.context.now_unix_ms;
         let limit = now.saturating_add(AHEAD_MAX_MS);
         for (&table, readers) in &self.changes.readers {
-            let mut redated = readers.clone();
-            redated
+            let mut retimestamped = readers.clone();
+            retimestamped
                 .shards
                 .iter_mut()
                 .for_each(|it| it.closed_unix_ms = it.closed_unix_ms.map(|it| it.min(now)));
-            if redated != *readers {
-                batch.set_readers(table, redated);
+            if retimestamped != *readers {
+                batch.set_readers(table, retimestamped);
             }
         }
         for (key, details) in

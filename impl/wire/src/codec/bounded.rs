@@ -1,7 +1,7 @@
 //! A bounded decoder, which does not allocate memory for a length that the input merely claims.
 //!
 //! `bincode` allocates an owned string before it checks that the bytes are present, and serde
-//! reserves up to 1 MiB for each level of nested sequences. [`Wary`] sits between the two at every
+//! reserves up to 1 MiB for each level of nested sequences. [`Bounded`] sits between the two at every
 //! level of nesting. It requests strings and bytes as slices of the input, caps the size hints, and
 //! forwards everything else unchanged.
 
@@ -17,21 +17,21 @@ const ELEMENTS_AHEAD_MAX: usize = 256;
 
 /// A wrapper that applies the bounds to a value, or to any of the serde deserializers, visitors and
 /// accessors that decode it.
-pub(super) struct Wary<T>(pub(super) T);
+pub(super) struct Bounded<T>(pub(super) T);
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Wary<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Bounded<T> {
     #[inline]
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        T::deserialize(Wary(deserializer)).map(Self)
+        T::deserialize(Bounded(deserializer)).map(Self)
     }
 }
 
-impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Wary<T> {
+impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Bounded<T> {
     type Value = T::Value;
 
     #[inline]
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T::Value, D::Error> {
-        self.0.deserialize(Wary(deserializer))
+        self.0.deserialize(Bounded(deserializer))
     }
 }
 
@@ -53,12 +53,12 @@ macro_rules! containers {
         fn $method<V: Visitor<'de>>(
             self, $($name: $type,)* visitor: V,
         ) -> Result<V::Value, Self::Error> {
-            self.0.$method($($name,)* Wary(visitor))
+            self.0.$method($($name,)* Bounded(visitor))
         }
     )*};
 }
 
-impl<'de, T: Deserializer<'de>> Deserializer<'de> for Wary<T> {
+impl<'de, T: Deserializer<'de>> Deserializer<'de> for Bounded<T> {
     type Error = T::Error;
 
     leaves! {
@@ -100,12 +100,12 @@ macro_rules! contents {
     ($($method:ident($access:ident))*) => {$(
         #[inline]
         fn $method<A: $access<'de>>(self, access: A) -> Result<Self::Value, A::Error> {
-            self.0.$method(Wary(access))
+            self.0.$method(Bounded(access))
         }
     )*};
 }
 
-impl<'de, T: Visitor<'de>> Visitor<'de> for Wary<T> {
+impl<'de, T: Visitor<'de>> Visitor<'de> for Bounded<T> {
     type Value = T::Value;
 
     contents! {
@@ -129,7 +129,7 @@ impl<'de, T: Visitor<'de>> Visitor<'de> for Wary<T> {
     }
 }
 
-impl<'de, T: SeqAccess<'de>> SeqAccess<'de> for Wary<T> {
+impl<'de, T: SeqAccess<'de>> SeqAccess<'de> for Bounded<T> {
     type Error = T::Error;
 
     #[inline]
@@ -137,7 +137,7 @@ impl<'de, T: SeqAccess<'de>> SeqAccess<'de> for Wary<T> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, T::Error> {
-        self.0.next_element_seed(Wary(seed))
+        self.0.next_element_seed(Bounded(seed))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -145,35 +145,35 @@ impl<'de, T: SeqAccess<'de>> SeqAccess<'de> for Wary<T> {
     }
 }
 
-impl<'de, T: MapAccess<'de>> MapAccess<'de> for Wary<T> {
+impl<'de, T: MapAccess<'de>> MapAccess<'de> for Bounded<T> {
     type Error = T::Error;
 
     fn next_key_seed<S: DeserializeSeed<'de>>(
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, T::Error> {
-        self.0.next_key_seed(Wary(seed))
+        self.0.next_key_seed(Bounded(seed))
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, T::Error> {
-        self.0.next_value_seed(Wary(seed))
+        self.0.next_value_seed(Bounded(seed))
     }
 }
 
-impl<'de, T: EnumAccess<'de>> EnumAccess<'de> for Wary<T> {
+impl<'de, T: EnumAccess<'de>> EnumAccess<'de> for Bounded<T> {
     type Error = T::Error;
-    type Variant = Wary<T::Variant>;
+    type Variant = Bounded<T::Variant>;
 
     #[inline]
     fn variant_seed<S: DeserializeSeed<'de>>(
         self,
         seed: S,
     ) -> Result<(S::Value, Self::Variant), T::Error> {
-        self.0.variant_seed(seed).map(|(which, variant)| (which, Wary(variant)))
+        self.0.variant_seed(seed).map(|(which, variant)| (which, Bounded(variant)))
     }
 }
 
-impl<'de, T: VariantAccess<'de>> VariantAccess<'de> for Wary<T> {
+impl<'de, T: VariantAccess<'de>> VariantAccess<'de> for Bounded<T> {
     type Error = T::Error;
 
     containers! {
@@ -187,6 +187,6 @@ impl<'de, T: VariantAccess<'de>> VariantAccess<'de> for Wary<T> {
 
     #[inline]
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, T::Error> {
-        self.0.newtype_variant_seed(Wary(seed))
+        self.0.newtype_variant_seed(Bounded(seed))
     }
 }

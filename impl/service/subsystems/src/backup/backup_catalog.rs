@@ -8,7 +8,7 @@
 use super::calls::json;
 use super::records::Stage;
 use super::records::{Archived, Job, Kind, Source};
-use super::{Backups, Error, LEDGER_GROUP, unavailable};
+use super::{BACKUP_CATALOG_GROUP, Backups, Error, unavailable};
 use ringleader_api::ApiError;
 use ringleader_archive::snapshot::Point;
 use ringleader_cluster::router::Consistency;
@@ -81,7 +81,7 @@ fn apply<K: Ord, V>(map: &mut BTreeMap<K, V>, changes: BTreeMap<K, Option<V>>) -
     is_new
 }
 
-pub(super) struct Ledger {
+pub(super) struct BackupCatalog {
     backups: Rc<Backups>,
     documents: RefCell<Documents>,
     turn: Mutex<()>,
@@ -91,12 +91,12 @@ pub(super) struct Ledger {
     pub(super) changed: Notify,
 }
 
-impl Ledger {
+impl BackupCatalog {
     pub(super) async fn load(backups: &Rc<Backups>) -> Result<Self, Error> {
         let (mut documents, mut after) = (Documents::default(), String::new());
         loop {
             let found = backups
-                .read(LEDGER_GROUP, Read::Documents(after.clone()), Consistency::Strong)
+                .read(BACKUP_CATALOG_GROUP, Read::Documents(after.clone()), Consistency::Strong)
                 .await?;
             let Found::Documents(revision, page) = found else {
                 return Err(ringleader_cluster::router::encoding::not_understood().into());
@@ -159,7 +159,7 @@ impl Ledger {
     /// coordinator has changed it. Returns false if the catalog is abandoned or no replica answers.
     pub(super) async fn compare(&self, consistency: Consistency) -> bool {
         let Ok(Found::Documents(revision, _)) =
-            self.backups.read(LEDGER_GROUP, Read::Revision, consistency).await
+            self.backups.read(BACKUP_CATALOG_GROUP, Read::Revision, consistency).await
         else {
             return false;
         };
@@ -201,7 +201,8 @@ impl Ledger {
             return Ok(());
         }
         let revision = self.documents().revision;
-        let answer = self.backups.write(LEDGER_GROUP, Operation::Store(revision, texts)).await;
+        let answer =
+            self.backups.write(BACKUP_CATALOG_GROUP, Operation::Store(revision, texts)).await;
         if answer != Ok(Answer::Done) {
             self.abandon();
             return Err(answer.err().unwrap_or_else(deposed));

@@ -24,7 +24,7 @@ pub(super) struct Violation {
 }
 
 #[derive(Default)]
-pub(super) struct Ledger {
+pub(super) struct Findings {
     pub(super) trails: Trails,
     /// The number of initial states. These states have the lowest numbers.
     pub(super) initial: u32,
@@ -46,7 +46,7 @@ pub(super) struct Ledger {
     pub(super) violation: Option<Violation>,
 }
 
-impl Ledger {
+impl Findings {
     pub(super) fn bytes(&self) -> usize {
         let numbers = self.numbers.capacity() * size_of::<(Fingerprint, u32)>();
         let graph = size_of_val(&self.graph.edges[..]) + size_of_val(&self.graph.spans[..]);
@@ -93,10 +93,10 @@ impl Ledger {
         saved: &'b [u8],
         properties: &[&'static str],
     ) -> Option<(Self, &'b [u8])> {
-        let (mut input, mut ledger) = (Reader(saved), Self::default());
+        let (mut input, mut findings) = (Reader(saved), Self::default());
         for (number, (parent, action)) in (0..).zip(input.rows()?.map(|[it]| split(it))) {
-            (parent <= number).then(|| ledger.trails.push(Trail { parent, action }))?;
-            ledger.initial += u32::from(parent == number);
+            (parent <= number).then(|| findings.trails.push(Trail { parent, action }))?;
+            findings.initial += u32::from(parent == number);
         }
         let edge = |[step, fairness, is_reliable]: [u64; 3]| {
             let (to, action) = split(step);
@@ -106,23 +106,23 @@ impl Ledger {
             Some((Kind(name.map(u64::to_le_bytes).as_flattened().try_into().ok()?), count))
         };
         let span = |[start, end]: [u64; 2]| Some(start.try_into().ok()?..end.try_into().ok()?);
-        ledger.numbers =
+        findings.numbers =
             input.rows()?.map(|[a, b, it]| (Fingerprint([a, b]), split(it).1)).collect();
-        ledger.graph.spans = input.rows()?.map(span).collect::<Option<_>>()?;
-        ledger.graph.edges = input.rows()?.map(edge).collect();
-        ledger.marks = input.rows()?.collect();
-        ledger.kinds = input.rows()?.map(kind).collect::<Option<_>>()?;
-        ledger.witnessed = input.rows()?.map(|[count]| count).collect();
-        ledger.tested = input.word()?;
-        ledger.idle = input.word()?;
-        ledger.samples = Samples::load(&mut input)?;
+        findings.graph.spans = input.rows()?.map(span).collect::<Option<_>>()?;
+        findings.graph.edges = input.rows()?.map(edge).collect();
+        findings.marks = input.rows()?.collect();
+        findings.kinds = input.rows()?.map(kind).collect::<Option<_>>()?;
+        findings.witnessed = input.rows()?.map(|[count]| count).collect();
+        findings.tested = input.word()?;
+        findings.idle = input.word()?;
+        findings.samples = Samples::load(&mut input)?;
         let name = input.list()?;
         if let Some([place]) = input.rows()?.next() {
             let property = properties.iter().find(|it| it.as_bytes() == name)?;
             let [from, action] =
                 <[u32; 2]>::from(split(place)).map(|it| (it != OUTSIDE).then_some(it));
-            ledger.violation = Some(Violation { property, from, action });
+            findings.violation = Some(Violation { property, from, action });
         }
-        Some((ledger, input.list()?))
+        Some((findings, input.list()?))
     }
 }

@@ -11,25 +11,25 @@ use ringleader_wire::cluster::FeatureLevel;
 
 /// Returns whether this node may re-timestamp data. It must be sure enough of the time to call a
 /// stored timestamp wrong, and the cluster's feature level must support the command.
-pub fn may_redate(node: &Node<NodeState>) -> bool {
+pub fn may_retimestamp(node: &Node<NodeState>) -> bool {
     clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
 }
 
 /// Returns the first command that re-timestamps a group's data, if the group holds a timestamp in
 /// the future.
-pub(super) fn next_redating(router: &Router, group: GroupId) -> Option<check::Operation> {
+pub(super) fn next_retimestamping(router: &Router, group: GroupId) -> Option<check::Operation> {
     let (node, encoder) = (router.node(), router.encoder());
     let look = |state: &NodeState| {
-        state.tables().next_redating(encoder.now_unix_ms(), encoder.index_lag_ms())
+        state.tables().next_retimestamping(encoder.now_unix_ms(), encoder.index_lag_ms())
     };
-    may_redate(node).then(|| node.reader(group).read_eventual(look))??
+    may_retimestamp(node).then(|| node.reader(group).read_eventual(look))??
 }
 
 /// Commits commands that re-timestamp a group's data, until none is left or one fails.
-pub(super) async fn redate(router: Router, group: GroupId) {
+pub(super) async fn retimestamp(router: Router, group: GroupId) {
     tracing::warn!(group = group.0, "a clock has been ahead: undoing the times that it has left");
     let mut next = None;
-    while let Some(operation) = next.take().or_else(|| next_redating(&router, group)) {
+    while let Some(operation) = next.take().or_else(|| next_retimestamping(&router, group)) {
         let Ok(entry) = router.encoder().command(request::Operation::Check(operation)) else {
             return;
         };

@@ -32,7 +32,7 @@ use ringleader_wire::Command;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-/// The number of checkpoints for which a `Ledger` remembers the application index.
+/// The number of checkpoints for which a `Bookkeeping` remembers the application index.
 const CHECKPOINTS_MAX: usize = 64;
 
 /// The size limits of an embedded state. The session limits affect the outcome of commands, so all
@@ -63,7 +63,7 @@ pub(super) enum Kind {
 
 /// The library's own part of the replicated state: the session table, the member list and the
 /// cluster metadata.
-pub struct Ledger {
+pub struct Bookkeeping {
     kind: Kind,
     sessions: Sessions,
     facts: Facts,
@@ -93,7 +93,7 @@ pub(super) fn damaged() -> StateError {
     StateError::new("the snapshot is damaged")
 }
 
-impl Ledger {
+impl Bookkeeping {
     /// Creates the initial state, with no entry applied.
     pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
         let (sessions, facts, members, applied, chunks) = Default::default();
@@ -140,7 +140,7 @@ impl Ledger {
     }
 
     /// Returns an upper bound on the index of the last command that the machine holds. A machine on
-    /// disk may be ahead of this `Ledger`, and after a snapshot even ahead of the log.
+    /// disk may be ahead of this `Bookkeeping`, and after a snapshot even ahead of the log.
     #[must_use]
     pub fn held(&self) -> u64 {
         let partly = self.progress.as_ref().map_or(0, Progress::last_index);
@@ -164,7 +164,7 @@ impl Ledger {
         entry.0 + self.facts.extra_indexes + extra.sum::<u64>()
     }
 
-    /// Applies an entry. For a batch, applies the commands that [`Ledger::advance`] has not yet
+    /// Applies an entry. For a batch, applies the commands that [`Bookkeeping::advance`] has not yet
     /// applied.
     pub(super) fn apply(
         &mut self,

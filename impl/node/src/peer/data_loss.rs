@@ -1,4 +1,4 @@
-//! Runs the data-loss detector ([`Witness`]) on the connections between nodes, and keeps its marks
+//! Runs the data-loss detector ([`DataLossDetector`]) on the connections between nodes, and keeps its marks
 //! in the store. A *mark* records how far a peer's log is known to have reached.
 //!
 //! The detector's greetings and log positions are sent as one-way messages, which releases without
@@ -7,7 +7,7 @@
 use crate::input::Arrived;
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
-use ringleader_core::host::witness::{Greeting, Runs, Witness};
+use ringleader_core::host::data_loss::{DataLossDetector, Greeting, Runs};
 use ringleader_storage::store::Store;
 use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
@@ -23,8 +23,8 @@ const RECORD: &[u8] = b"nwitness";
 
 /// A node's data-loss detector. It lets all frames pass until [`Self::start`] is called.
 #[derive(Default)]
-pub(crate) struct SharedWitness {
-    witness: RefCell<Option<Witness>>,
+pub(crate) struct SharedDetector {
+    data_loss: RefCell<Option<DataLossDetector>>,
     store: RefCell<Option<Store>>,
     /// The log position that this node reports to its peers: the start of the last record that this
     /// run has made durable, plus one.
@@ -48,15 +48,20 @@ pub(super) enum Greeted {
     Refused,
 }
 
-impl SharedWitness {
+impl SharedDetector {
     pub(crate) fn start(&self, runs: Runs, end: u64, store: &Store, peers: &[NodeId]) {
         let marks = store.record(RECORD).and_then(|it| codec::decode(&it, COMMAND_LENGTH_MAX).ok());
-        self.witness.replace(Some(Witness::new(runs, end, marks.unwrap_or_default(), peers)));
+        self.data_loss.replace(Some(DataLossDetector::new(
+            runs,
+            end,
+            marks.unwrap_or_default(),
+            peers,
+        )));
         self.store.replace(Some(store.clone()));
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Witness) -> T) -> Option<T> {
-        self.witness.borrow_mut().as_mut().map(work)
+    fn with<T>(&self, work: impl FnOnce(&mut DataLossDetector) -> T) -> Option<T> {
+        self.data_loss.borrow_mut().as_mut().map(work)
     }
 
     /// Waits until this node may take part in the cluster, which may never happen.
@@ -145,7 +150,7 @@ impl SharedWitness {
     /// driver.
     pub(super) fn admits(&self, from: NodeId, greeted: &mut Greeted, frame: &Arrived) -> bool {
         match (frame, *greeted) {
-            _ if self.witness.borrow().is_none() => return true,
+            _ if self.data_loss.borrow().is_none() => return true,
             _ if self.fenced.borrow().contains(&from) => {
                 self.give_up_on(from);
                 return true;
@@ -194,8 +199,8 @@ impl SharedWitness {
     }
 }
 
-impl std::fmt::Debug for SharedWitness {
+impl std::fmt::Debug for SharedDetector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.witness.fmt(f)
+        self.data_loss.fmt(f)
     }
 }

@@ -7,7 +7,7 @@
 use super::record::Record;
 use crate::random::Random;
 use ringleader_core::host::GroupId;
-use ringleader_node::system::{Call, Hint, Mishap};
+use ringleader_node::system::{Call, Failpoint, Hint};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -38,23 +38,23 @@ pub(super) const SEPARATION_MS_MIN: u64 = 8_000;
 pub(super) const CALL_GAP_MS_MAX: u64 = 2_500;
 
 pub(super) const EVENTS: [&str; 13] = [
-    "mishap: a refused call",
-    "mishap: a lost call",
-    "mishap: an unanswered call",
-    "mishap: a stalled call",
-    "mishap: of a write",
-    "mishap: of a read",
-    "mishap: of a call to a node",
-    "mishap: of a call to a region",
-    "mishap: a lost message",
-    "mishap: a forgotten map",
-    "mishap: a read of the stalest replica",
-    "mishap: a failure that is not retried",
-    "mishap: an outage of a group",
+    "failpoint: a refused call",
+    "failpoint: a lost call",
+    "failpoint: an unanswered call",
+    "failpoint: a stalled call",
+    "failpoint: of a write",
+    "failpoint: of a read",
+    "failpoint: of a call to a node",
+    "failpoint: of a call to a region",
+    "failpoint: a lost message",
+    "failpoint: a forgotten map",
+    "failpoint: a read of the stalest replica",
+    "failpoint: a failure that is not retried",
+    "failpoint: an outage of a group",
 ];
 
 /// The failpoint periods of a run.
-pub(super) struct Mishaps {
+pub(super) struct Failpoints {
     record: Rc<Record>,
     random: RefCell<Random>,
     periods: RefCell<Vec<Period>>,
@@ -122,7 +122,7 @@ struct Period {
     until_ms: u64,
     percent: u64,
     places: Vec<Place>,
-    kinds: Vec<Mishap>,
+    kinds: Vec<Failpoint>,
     /// The percentage of unanswered writes that also cut their machine off from their group.
     cut_off_percent: u64,
 }
@@ -144,7 +144,7 @@ enum Place {
     Retry,
 }
 
-impl Mishaps {
+impl Failpoints {
     pub(super) fn new(record: Rc<Record>, random: Random) -> Self {
         let (periods, cut_off, outages, failed_calls, separated_ms, forgets_map) =
             Default::default();
@@ -170,7 +170,7 @@ impl Mishaps {
         has_kv: bool,
         random: &mut Random,
     ) {
-        use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
+        use Failpoint::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
         use Place::{Map, Message, Read, Region, Retry, Service, Write};
         let mut places = vec![random.pick(&[Write, Write, Write, Write, Read, Service])];
         places.extend(has_kv.then_some(Message));
@@ -197,7 +197,7 @@ impl Mishaps {
     /// Begins a period of quick failures at all places on all machines. In addition, all calls from
     /// `machine` to other nodes and regions may fail for a while.
     pub(super) fn begin_steady(&self, duration_ms: u64, rates: Rates, machine: usize) {
-        use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
+        use Failpoint::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
         use Place::{Map, Message, Read, Region, Retry, Service, Write};
         let stall = Duration::from_millis(150);
         let mut kinds = vec![Refused, Overloaded, Lost, SlowRequest(stall), SlowAnswer(stall)];
@@ -256,7 +256,7 @@ impl Mishaps {
             until_ms: self.record.now_ms() + duration_ms,
             percent: 100,
             places: vec![place],
-            kinds: vec![Mishap::Refused],
+            kinds: vec![Failpoint::Refused],
             cut_off_percent: 0,
         });
     }
@@ -285,7 +285,7 @@ impl Mishaps {
 
     /// Decides whether a failpoint fires at this place now. If so, returns the kind of failure, and
     /// whether it may cut the machine off.
-    fn strike(&self, machine: usize, place: Place) -> Option<(Mishap, bool)> {
+    fn strike(&self, machine: usize, place: Place) -> Option<(Failpoint, bool)> {
         let (mut periods, mut random) = (self.periods.borrow_mut(), self.random.borrow_mut());
         periods.retain(|it| self.record.now_ms() < it.until_ms);
         let mut covering = periods.iter().filter(|it| it.covers(machine, place));
@@ -295,7 +295,11 @@ impl Mishaps {
 
     /// Returns the failure to inject into a machine's call, if any. `cluster` is the number of the
     /// cluster's first machine.
-    pub(super) fn of_call(&self, (cluster, machine): (usize, usize), call: Call) -> Option<Mishap> {
+    pub(super) fn of_call(
+        &self,
+        (cluster, machine): (usize, usize),
+        call: Call,
+    ) -> Option<Failpoint> {
         let (place, event) = match call {
             Call::Write(_) => (Place::Write, EVENTS[4]),
             Call::Read(_) => (Place::Read, EVENTS[5]),
@@ -307,32 +311,32 @@ impl Mishaps {
         if cut_off.iter().any(|it| (it.0, it.1) == (machine, call))
             || matches!(call, Call::Write(group) | Call::Read(group) if self.is_out((cluster, group)))
         {
-            return Some(Mishap::Refused);
+            return Some(Failpoint::Refused);
         }
         let struck = self.strike(machine, place);
         if place == Place::Region {
             self.note_call_to_region(machine, struck.map(|it| it.0));
         }
-        let (mishap, isolates) = struck?;
-        if isolates && place == Place::Write && mishap == Mishap::Unanswered {
+        let (failpoint, isolates) = struck?;
+        if isolates && place == Place::Write && failpoint == Failpoint::Unanswered {
             cut_off.push((machine, call, now_ms + CUT_OFF_MS));
         }
         self.record.count(event);
-        self.record.count(match mishap {
-            Mishap::Refused | Mishap::Overloaded => EVENTS[0],
-            Mishap::Lost => EVENTS[1],
-            Mishap::Unanswered => EVENTS[2],
-            Mishap::SlowRequest(_) | Mishap::SlowAnswer(_) | _ => EVENTS[3],
+        self.record.count(match failpoint {
+            Failpoint::Refused | Failpoint::Overloaded => EVENTS[0],
+            Failpoint::Lost => EVENTS[1],
+            Failpoint::Unanswered => EVENTS[2],
+            Failpoint::SlowRequest(_) | Failpoint::SlowAnswer(_) | _ => EVENTS[3],
         });
-        self.record.log(machine, || format!("mishap of {call:?}: {mishap:?}"));
-        Some(mishap)
+        self.record.log(machine, || format!("failpoint of {call:?}: {failpoint:?}"));
+        Some(failpoint)
     }
 
     /// Tracks the calls to other regions, to detect when failpoints alone separate a machine from
     /// those regions.
-    fn note_call_to_region(&self, machine: usize, mishap: Option<Mishap>) {
+    fn note_call_to_region(&self, machine: usize, failpoint: Option<Failpoint>) {
         let (mut runs, now_ms) = (self.failed_calls.borrow_mut(), self.record.now_ms());
-        if matches!(mishap, None | Some(Mishap::SlowRequest(_) | Mishap::SlowAnswer(_))) {
+        if matches!(failpoint, None | Some(Failpoint::SlowRequest(_) | Failpoint::SlowAnswer(_))) {
             runs.remove(&machine);
             return;
         }

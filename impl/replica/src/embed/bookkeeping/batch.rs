@@ -4,7 +4,7 @@
 //! peers' messages. A query may then see a partly applied batch. That is safe, because the state
 //! still reflects a prefix of the committed commands.
 
-use super::{Ledger, MALFORMED};
+use super::{Bookkeeping, MALFORMED};
 use crate::embed::application::{Application, apply_batch};
 use crate::embed::encoding::{ANSWERS_BYTES_MAX, CommandId, Commands, Items, Request, Response};
 use crate::state::StateError;
@@ -60,7 +60,7 @@ impl Progress {
     }
 }
 
-impl Ledger {
+impl Bookkeeping {
     /// Applies at least one command of a batch, and continues while `more` returns true. Returns
     /// whether all of its commands have been applied.
     pub(in crate::embed) fn advance(

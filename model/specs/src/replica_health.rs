@@ -6,7 +6,9 @@
 //! any node that it believes to be healthy.
 
 use crate::{Spec, Tier};
-use ringleader_core::host::fitness::{Fitness, Gauge, Grade, Grading, Sample, Voter, successor};
+use ringleader_core::host::replica_health::{
+    Gauge, Grading, HealthLevel, ReplicaHealth, Sample, Voter, successor,
+};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::Quorum;
 use stateright::{Model, Property};
@@ -31,7 +33,8 @@ pub(crate) fn specs() -> Vec<Spec> {
             .tier(Tier::Standard)
             .trigger("FIT-1", |_, state| state.calm_transfers > 0)
             .trigger("FIT-2", |_, state| {
-                !state.have_differed && state.fitness(state.leader).disk == Grade::Failed
+                !state.have_differed
+                    && state.replica_health(state.leader).disk == HealthLevel::Failed
             })
             .trigger("FIT-3", |_, state| state.calm_rounds == CALM_ROUNDS && state.is_led_badly())
             .trigger("FIT-4", |_, state| state.owed.contains(&1))
@@ -53,7 +56,7 @@ struct State {
     /// same samples.
     link: Gauge,
     /// The health of each node, as the other nodes know it.
-    known: [Fitness; 3],
+    known: [ReplicaHealth; 3],
     leader: u8,
     changes: u8,
     calm_rounds: u8,
@@ -86,36 +89,38 @@ impl State {
         self.is_broken && node < 2
     }
 
-    fn fitness(&self, node: u8) -> Fitness {
-        let links = if node < 2 { self.link.grade() } else { Grade::Sound };
-        Fitness { disk: self.disks[usize::from(node)].grade(), links }
+    fn replica_health(&self, node: u8) -> ReplicaHealth {
+        let links = if node < 2 { self.link.health_level() } else { HealthLevel::Sound };
+        ReplicaHealth { disk: self.disks[usize::from(node)].health_level(), links }
     }
 
     fn successor(&self) -> Option<u8> {
         let voter = |node: u8| Voter {
             slot: ReplicaId(node),
-            fitness: Some(self.known[usize::from(node)]),
+            replica_health: Some(self.known[usize::from(node)]),
             is_current: true,
             is_cut_off: self.is_cut_off(node) && self.is_cut_off(self.leader),
         };
         let others = [1, 2].map(|it| voter((self.leader + it) % 3));
-        successor(self.fitness(self.leader), &others).map(|it| it.0)
+        successor(self.replica_health(self.leader), &others).map(|it| it.0)
     }
 
     fn round(&mut self, late: u8) {
         let sample = |is_slow| if is_slow { Sample::Slow } else { Sample::Quick };
-        let before = NODES.map(|it| self.fitness(it));
+        let before = NODES.map(|it| self.replica_health(it));
         self.link.tick(sample(self.is_broken), GRADING);
         for node in NODES {
             let (at, is_slow) = (usize::from(node), self.is_slow(node));
             self.disks[at].tick(sample(is_slow), GRADING);
-            let has_failed = self.owed[at] > 0 || self.disks[at].grade() == Grade::Failed;
+            let has_failed =
+                self.owed[at] > 0 || self.disks[at].health_level() == HealthLevel::Failed;
             self.owed[at] = if is_slow && has_failed {
                 GRADING.probation
             } else {
                 self.owed[at].saturating_sub(1)
             };
-            self.known[at] = if late >> node & 1 == 1 { before[at] } else { self.fitness(node) };
+            self.known[at] =
+                if late >> node & 1 == 1 { before[at] } else { self.replica_health(node) };
         }
         self.calm_rounds = (self.calm_rounds + 1).min(CALM_ROUNDS);
     }
@@ -189,7 +194,7 @@ impl Model for Cluster {
                     .disks
                     .iter()
                     .zip(state.owed)
-                    .all(|(disk, owed)| owed == 0 || disk.grade() == Grade::Failed)
+                    .all(|(disk, owed)| owed == 0 || disk.health_level() == HealthLevel::Failed)
             }),
             Property::sometimes("a leader leaves a slow disk", |_, state: &State| {
                 state.calm_transfers > 0 && !state.is_broken

@@ -2,7 +2,7 @@
 //! another member.
 //!
 //! Raft notices neither fault, because heartbeats need no disk and still reach a majority. So each
-//! node measures its own disk and links, and announces a health level (`Grade`) for each. A leader
+//! node measures its own disk and links, and announces a health level (`HealthLevel`) for each. A leader
 //! with a failed level transfers its group to a member whose levels are both sound. Any transfer is
 //! safe, so these rules concern only progress:
 //!
@@ -32,7 +32,7 @@ pub enum Sample {
 
 /// The health level of a disk, or of a node's links. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Grade {
+pub enum HealthLevel {
     /// The node may take over as leader.
     #[default]
     Sound = 0,
@@ -55,7 +55,7 @@ pub struct Grading {
 /// Derives a health level from a series of samples.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Gauge {
-    grade: Grade,
+    health_level: HealthLevel,
     strikes: u8,
     /// The number of quick samples that are still needed to recover from a failed level.
     probation: u8,
@@ -75,34 +75,34 @@ impl Gauge {
         if sample == Sample::Slow && (self.strikes == grading.strikes || self.probation > 0) {
             self.probation = grading.probation;
         }
-        self.grade = match (self.probation, self.strikes, sample) {
-            (1.., ..) => Grade::Failed,
-            (0, 0, Sample::Quick) => Grade::Sound,
-            (0, ..) => Grade::Suspect,
+        self.health_level = match (self.probation, self.strikes, sample) {
+            (1.., ..) => HealthLevel::Failed,
+            (0, 0, Sample::Quick) => HealthLevel::Sound,
+            (0, ..) => HealthLevel::Suspect,
         };
     }
 
     /// Returns the current health level.
     #[must_use]
-    pub const fn grade(self) -> Grade {
-        self.grade
+    pub const fn health_level(self) -> HealthLevel {
+        self.health_level
     }
 }
 
 /// The health levels that a node announces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Fitness {
+pub struct ReplicaHealth {
     /// The health level of the node's disk.
-    pub disk: Grade,
+    pub disk: HealthLevel,
     /// The health level of the node's links to the other running nodes.
-    pub links: Grade,
+    pub links: HealthLevel,
 }
 
-impl Fitness {
+impl ReplicaHealth {
     /// Returns whether the node may be the target of a leadership transfer that is not urgent.
     #[must_use]
     pub fn may_take_over(self) -> bool {
-        self.disk == Grade::Sound && self.links == Grade::Sound
+        self.disk == HealthLevel::Sound && self.links == HealthLevel::Sound
     }
 }
 
@@ -112,7 +112,7 @@ pub struct Voter {
     /// The voter's slot.
     pub slot: ReplicaId,
     /// The health that the voter's node has announced, or `None` if that node is unreachable.
-    pub fitness: Option<Fitness>,
+    pub replica_health: Option<ReplicaHealth>,
     /// Whether the voter is a storage replica that has every committed entry.
     pub is_current: bool,
     /// Whether the link between the voter and the leader is broken.
@@ -122,17 +122,17 @@ pub struct Voter {
 /// Returns the voter to which a leader should transfer its group, or `None` if it should keep
 /// leading. Voters that come earlier in `others` are preferred.
 #[must_use]
-pub fn successor(own: Fitness, others: &[Voter]) -> Option<ReplicaId> {
-    let is_cut_off = own.links == Grade::Failed && others.iter().any(|it| it.is_cut_off);
-    if own.disk != Grade::Failed && !is_cut_off {
+pub fn successor(own: ReplicaHealth, others: &[Voter]) -> Option<ReplicaId> {
+    let is_cut_off = own.links == HealthLevel::Failed && others.iter().any(|it| it.is_cut_off);
+    if own.disk != HealthLevel::Failed && !is_cut_off {
         return None;
     }
     // If every quorum includes a failed disk, another leader could not commit any faster.
-    let voters = others.iter().filter_map(|it| it.fitness).chain([own]);
-    let sound = voters.filter(|it| it.disk != Grade::Failed).count();
+    let voters = others.iter().filter_map(|it| it.replica_health).chain([own]);
+    let sound = voters.filter(|it| it.disk != HealthLevel::Failed).count();
     if !Quorum::both_are_met_by_count(sound, others.len() + 1) {
         return None;
     }
-    let is_fit = |it: &&Voter| it.fitness.is_some_and(Fitness::may_take_over);
+    let is_fit = |it: &&Voter| it.replica_health.is_some_and(ReplicaHealth::may_take_over);
     others.iter().filter(is_fit).find(|it| it.is_current).map(|it| it.slot)
 }

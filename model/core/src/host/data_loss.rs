@@ -45,7 +45,7 @@ impl Greeting {
 /// One node's data-loss detector. It checks the node's own log against its peers' marks, and the
 /// peers' logs against its own marks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Witness {
+pub struct DataLossDetector {
     runs: Runs,
     end: u64,
     marks: BTreeMap<NodeId, Mark>,
@@ -54,7 +54,7 @@ pub struct Witness {
     contradicted_by: Option<NodeId>,
 }
 
-impl Witness {
+impl DataLossDetector {
     /// The state of a node that has just started, with a log that ends at `end`.
     #[must_use]
     pub fn new(runs: Runs, end: u64, marks: BTreeMap<NodeId, Mark>, peers: &[NodeId]) -> Self {
@@ -138,8 +138,8 @@ mod tests {
     fn a_greeting_may_arrive_after_a_later_position() {
         let (mut runs, node) = (Runs::default(), NodeId(1));
         runs.begin(7, 0);
-        let greeting = Witness::new(runs, 0, BTreeMap::new(), &[]).greeting(NodeId(0));
-        let mut peer = Witness::new(Runs::default(), 0, BTreeMap::new(), &[]);
+        let greeting = DataLossDetector::new(runs, 0, BTreeMap::new(), &[]).greeting(NodeId(0));
+        let mut peer = DataLossDetector::new(Runs::default(), 0, BTreeMap::new(), &[]);
         assert!(peer.on_greeting(node, &greeting));
         peer.on_position(node, 7, 100);
         assert!(peer.on_greeting(node, &greeting));

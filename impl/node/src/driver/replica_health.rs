@@ -1,7 +1,7 @@
 //! Rates the health of this node's disk and links at each tick, and transfers leadership away from
 //! the node if either is rated as failed.
 //!
-//! The rules are in [`ringleader_core::host::fitness`]. A transfer waits until the leader's own
+//! The rules are in [`ringleader_core::host::replica_health`]. A transfer waits until the leader's own
 //! disk has stored its writes, so it cannot complete if the disk hangs entirely.
 //! [`super::hung_disk`] handles that case.
 
@@ -11,7 +11,9 @@ use crate::limits::{
     ANNOUNCEMENT_TICKS, DISK_PROBE_TICKS, DISK_QUICK, DISK_SLOW, GRADING, STORE_HUNG, WATCH_TICK,
     YIELD_MAX, YIELD_REST, YIELDS_PER_TICK,
 };
-use ringleader_core::host::fitness::{Fitness, Gauge, Grade, Sample, Voter, successor};
+use ringleader_core::host::replica_health::{
+    Gauge, HealthLevel, ReplicaHealth, Sample, Voter, successor,
+};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{IoNumber, ReplicaId};
 use ringleader_replica::host::{Host, PROBES};
@@ -48,8 +50,8 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) fn fitness(&self) -> Fitness {
-        Fitness { disk: self.disk.grade(), links: self.links.grade() }
+    pub(super) fn replica_health(&self) -> ReplicaHealth {
+        ReplicaHealth { disk: self.disk.health_level(), links: self.links.health_level() }
     }
 
     /// Returns whether the group's leader is holding back writes so that its leadership transfer
@@ -78,30 +80,30 @@ impl<S: ReplicatedState> Driver<S> {
             self.recall_reads(before);
         }
         self.measure_links();
-        let before = self.watch.fitness();
-        self.grade_links();
+        let before = self.watch.replica_health();
+        self.assess_links();
         if self.disk.is_none() {
             return Ok(());
         }
-        self.grade_disk();
-        let fitness = self.watch.fitness();
-        if fitness != before || self.watch.ticks.is_multiple_of(ANNOUNCEMENT_TICKS) {
-            self.network.announce_fitness(fitness);
+        self.assess_disk();
+        let replica_health = self.watch.replica_health();
+        if replica_health != before || self.watch.ticks.is_multiple_of(ANNOUNCEMENT_TICKS) {
+            self.network.announce_replica_health(replica_health);
         }
-        if fitness.disk == Grade::Failed && before.disk != Grade::Failed {
+        if replica_health.disk == HealthLevel::Failed && before.disk != HealthLevel::Failed {
             tracing::warn!(
                 "the disk is slow, so this node hands its leaders to nodes with sound disks"
             );
         }
-        self.yield_leaders(fitness)
+        self.yield_leaders(replica_health)
     }
 
-    fn grade_links(&mut self) {
-        let (broken, before) = (self.network.broken_links(), self.watch.links.grade());
+    fn assess_links(&mut self) {
+        let (broken, before) = (self.network.broken_links(), self.watch.links.health_level());
         let sample = if broken.is_empty() { Sample::Quick } else { Sample::Slow };
         self.watch.links.tick(sample, GRADING);
-        let has_failed = self.watch.links.grade() == Grade::Failed;
-        if has_failed && before != Grade::Failed {
+        let has_failed = self.watch.links.health_level() == HealthLevel::Failed;
+        if has_failed && before != HealthLevel::Failed {
             let peers = broken.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
             tracing::warn!(
                 peers,
@@ -112,7 +114,7 @@ impl<S: ReplicatedState> Driver<S> {
             if has_failed { broken } else { Vec::new() };
     }
 
-    fn grade_disk(&mut self) {
+    fn assess_disk(&mut self) {
         let (now, local) = (self.instant, &self.local);
         let disk = self.disk.as_ref().expect("a client has no grades");
         let (log_wait, store_wait) = (local.open_commit.age(now), disk.workers.wait(now));
@@ -124,30 +126,32 @@ impl<S: ReplicatedState> Driver<S> {
             _ => Sample::Quick,
         };
         self.watch.disk.tick(sample, GRADING);
-        let fitness = self.watch.fitness();
+        let replica_health = self.watch.replica_health();
 
         // An idle disk is rated by its last commit. If that commit was slow, write a probe record
         // to get a fresh measurement.
-        let is_undecided = sample == Sample::Slow && fitness.disk == Grade::Suspect;
+        let is_undecided = sample == Sample::Slow && replica_health.disk == HealthLevel::Suspect;
         let is_due = is_undecided || self.watch.ticks.is_multiple_of(DISK_PROBE_TICKS);
         if sample != Sample::Quick && is_due && disk.log.queue().is_empty() {
             disk.log.queue().push(PROBES, LogRecord { io: IoNumber::NONE, bytes: vec![0] });
         }
         let mut impairments = local.impairments.borrow_mut();
         impairments.disk_wait = store_wait;
-        impairments.is_disk_slow = fitness.disk == Grade::Failed && sample == Sample::Slow;
-        impairments.is_unfit = !fitness.may_take_over();
+        impairments.is_disk_slow =
+            replica_health.disk == HealthLevel::Failed && sample == Sample::Slow;
+        impairments.is_unfit = !replica_health.may_take_over();
     }
 
     /// Begins or repeats the transfer of each group that another member should lead.
-    fn yield_leaders(&mut self, fitness: Fitness) -> Result<(), NodeError> {
+    fn yield_leaders(&mut self, replica_health: ReplicaHealth) -> Result<(), NodeError> {
         let mut earlier = std::mem::take(&mut self.watch.yielding);
-        if fitness.disk != Grade::Failed && fitness.links != Grade::Failed {
+        if replica_health.disk != HealthLevel::Failed && replica_health.links != HealthLevel::Failed
+        {
             return Ok(());
         }
         let wanted = self.local.with_host(|host| {
             host.groups()
-                .filter_map(|group| Some((group, self.successor(host, group, fitness)?)))
+                .filter_map(|group| Some((group, self.successor(host, group, replica_health)?)))
                 .collect::<Vec<_>>()
         });
         let mut begun = 0;
@@ -164,16 +168,16 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    fn successor(&self, host: &Host<S>, group: GroupId, own: Fitness) -> Option<ReplicaId> {
+    fn successor(&self, host: &Host<S>, group: GroupId, own: ReplicaHealth) -> Option<ReplicaId> {
         let raft = host.replica(group).map(Replica::group).filter(|it| it.is_leader())?;
         let voter = |slot| {
             let node = host.node_of(group, slot);
             let has_all = raft.progress(slot).is_some_and(|it| it.matched >= raft.commit());
             Voter {
                 slot,
-                fitness: node.and_then(|it| self.network.fitness(it)),
+                replica_health: node.and_then(|it| self.network.replica_health(it)),
                 is_current: has_all && raft.members().storage_voters().contains(slot),
-                is_cut_off: node.is_some_and(|it| self.network.paths.has_detour(it)),
+                is_cut_off: node.is_some_and(|it| self.network.paths.has_relay_route(it)),
             }
         };
         let mut others: Vec<_> = raft.voters().without(raft.id()).iter().map(voter).collect();
