@@ -21,17 +21,20 @@ pub struct Clock {
 }
 
 impl Clock {
+    #[must_use]
     pub fn start(now: u64, rate: u64) -> Self {
         assert!((RATE_MIN..=RATE_MAX).contains(&rate), "a rate that leases do not allow for");
         Self { set: (now, 0), rate }
     }
 
+    #[must_use]
     pub fn read(&self, now: u64) -> Tick {
         let (since, at) = self.set;
         Tick(at + (now - since) * self.rate / 1_000_000)
     }
 
     /// Returns the earliest true time at which the clock shows at least `tick`.
+    #[must_use]
     pub fn when(&self, tick: Tick) -> u64 {
         let (since, at) = self.set;
         since + (tick.0.saturating_sub(at) * 1_000_000).div_ceil(self.rate)

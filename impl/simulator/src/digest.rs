@@ -10,7 +10,14 @@ use std::hash::Hasher;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest(u64);
 
+impl Default for Digest {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Digest {
+    #[must_use]
     pub fn new() -> Self {
         Self(0x243f_6a88_85a3_08d3)
     }
@@ -24,6 +31,7 @@ impl Digest {
 }
 
 /// Returns the digest of some bytes.
+#[must_use]
 pub fn of(bytes: &[u8]) -> u64 {
     let mut digest = Digest::new();
     digest.write(bytes);

@@ -35,6 +35,7 @@ pub struct Network {
 }
 
 impl Network {
+    #[must_use]
     pub fn new(seed: u64, nodes: u8, plan: conditions::Network) -> Self {
         let links = usize::from(nodes) * usize::from(nodes);
         let random = Random::fork(seed, 50);

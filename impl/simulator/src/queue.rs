@@ -79,7 +79,7 @@ impl<H> Queue<H> {
         self.in_order.push_back(Entry::new(at, self.arranged, what));
     }
 
-    pub fn next(&mut self) -> Option<(u64, H)> {
+    pub fn pop(&mut self) -> Option<(u64, H)> {
         // The order is reversed, so the greater entry is the earlier entry.
         let entry = if self.in_order.front() > self.heap.peek() {
             self.in_order.pop_front()
@@ -103,7 +103,7 @@ mod tests {
         for (at, number) in [(2, 5), (5, 6)] {
             queue.arrange_in_order(at, number);
         }
-        let order: Vec<_> = std::iter::from_fn(|| queue.next()).collect();
+        let order: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
         let expected = [(1, 4), (2, 5), (3, 2), (5, 1), (5, 3), (5, 6)];
         assert_eq!(order, expected);
     }

@@ -13,6 +13,7 @@ pub struct Violation {
 }
 
 impl Violation {
+    #[must_use]
     pub fn new(check: &str, detail: String) -> Self {
         Self { check: check.to_owned(), detail }
     }

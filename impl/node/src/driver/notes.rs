@@ -25,7 +25,7 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         match Note::decode(bytes) {
             Some(Note::ReplicaHealth(replica_health)) => {
-                self.network.paths.set_replica_health(from, Some(replica_health))
+                self.network.paths.set_replica_health(from, Some(replica_health));
             }
             // The relay fills in the sender's id itself, so that a client cannot impersonate a
             // node.
@@ -64,7 +64,7 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Some(Note::Pong) => self.network.paths.open_relay_route(from, through),
             Some(Note::ReplicaHealth(replica_health)) => {
-                self.network.paths.set_replica_health(from, Some(replica_health))
+                self.network.paths.set_replica_health(from, Some(replica_health));
             }
             // A frame is relayed at most once, which rules out loops. Echoes are never relayed,
             // because they measure the direct link.

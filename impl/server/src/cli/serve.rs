@@ -161,6 +161,15 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))
 }
 
+fn create_flight_directory(config: &Config) -> Result<(), Failure> {
+    if let Some(directory) = &config.flight_dir {
+        files().create_directories(directory).map_err(|error| {
+            Failure::Configuration(format!("flight_dir {}: {error}", directory.display()))
+        })?;
+    }
+    Ok(())
+}
+
 /// Runs a node that accepts up to `connections` client connections.
 pub(super) async fn serve(
     arguments: &Arguments,
@@ -179,11 +188,7 @@ pub(super) async fn serve(
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
     original.map_or(Ok(()), Err)?;
-    if let Some(directory) = &config.flight_dir {
-        files().create_directories(directory).map_err(|error| {
-            Failure::Configuration(format!("flight_dir {}: {error}", directory.display()))
-        })?;
-    }
+    create_flight_directory(config)?;
     recovery::refuse_if_fenced(&config.data_dir)?;
     let found_a_reservation = store::reserved_id::reserved(&config.data_dir).is_some();
     let joining = Box::pin(async {

@@ -354,6 +354,6 @@ impl Arguments {
 /// Translates the words that releases used in a plan, so that a filter such as `--having 'theme: errors'` keeps working.
 #[expect(clippy::unnecessary_wraps, reason = "the form that clap takes")]
 fn with_present_terms(filter: &str) -> Result<String, std::convert::Infallible> {
-    let renamed = [("theme", "profile"), ("mishap", "failpoint"), ("Mishap", "Failpoint")];
-    Ok(renamed.iter().fold(filter.to_owned(), |text, (old, new)| text.replace(old, new)))
+    let renamed = [("theme", "profile"), ("mishap", "failpoint")];
+    Ok(renamed.iter().fold(filter.to_lowercase(), |text, (old, new)| text.replace(old, new)))
 }

@@ -120,7 +120,7 @@ impl<U: Subject> World<'_, U> {
         (0..FOUNDERS).for_each(|id| self.after((0, 0), Event::Start(id)));
         (0..CLIENTS).for_each(|client| self.after((0, 500 * MS), Event::Attempt(client)));
         self.after((500 * MS, 1000 * MS), Event::Fault);
-        while let Some((at, event)) = self.queue.next().filter(|&(at, _)| at < DURATION_MAX) {
+        while let Some((at, event)) = self.queue.pop().filter(|&(at, _)| at < DURATION_MAX) {
             self.now = at;
             if matches!(event, Event::Fault) && self.clients.are_done() && self.has_settled() {
                 return self.clients.check_outcomes(&self.oracle.lock());

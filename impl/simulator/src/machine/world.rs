@@ -106,7 +106,7 @@ pub(super) fn run<S: Scenario>(scenario: &S, seed: u64, plan: &[Planned]) -> Out
 impl<S: Scenario> World<S> {
     fn run(&mut self) -> Result<(), Violation> {
         for _ in 0..EVENTS_MAX {
-            let next = self.queue.next().filter(|(at, _)| *at <= self.settings.span);
+            let next = self.queue.pop().filter(|(at, _)| *at <= self.settings.span);
             let Some((now, (id, event))) = next else { return Ok(()) };
             self.advance(now);
             match event {

@@ -151,7 +151,7 @@ impl<E: Engine> Tables<E> {
                 return self.store(batch).map(drop);
             }
             Restore::Rescue(source, range, initial_config) => {
-                self.rescue(batch, &source, range, &initial_config)
+                self.rescue(batch, &source, range, &initial_config);
             }
             Restore::RecordCreations => {
                 let tables = self.descriptions().filter_map(|it| self.by_id(it.id));

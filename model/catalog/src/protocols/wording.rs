@@ -15,12 +15,14 @@ pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
 }
 
 /// Returns the phrases whose condition is true.
+#[must_use]
 pub fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
     phrases.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
 }
 
 /// Describes a model's assumptions about time. A model without clocks makes none, because any timer
 /// may fire at any step.
+#[must_use]
 pub fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
     match clocks {
         Clocks::Off => Vec::new(),

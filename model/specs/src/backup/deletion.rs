@@ -225,10 +225,10 @@ impl State {
             }
             Part::BeginSeries => {
                 (backup_catalog.series, backup_catalog.stage) =
-                    (backup_catalog.series + 1, Stage::Open)
+                    (backup_catalog.series + 1, Stage::Open);
             }
             Part::BeginClosing if !backup_catalog.wants_rounds() => {
-                backup_catalog.stage = Stage::Closing
+                backup_catalog.stage = Stage::Closing;
             }
             Part::BeginSystemBackup if backup_catalog.has_recovery => {
                 (backup_catalog.has_recovery, backup_catalog.jobs[SYSTEM]) =

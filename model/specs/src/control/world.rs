@@ -527,7 +527,7 @@ impl World {
                     }
                 }
                 Step::Fork { extent, cut, birth: initial_config, .. } => {
-                    self.fork(id, &extent, cut, initial_config)
+                    self.fork(id, &extent, cut, initial_config);
                 }
                 _ => unreachable!("the model knows every step"),
             }

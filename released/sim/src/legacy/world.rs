@@ -137,7 +137,7 @@ impl World {
     /// Runs to the end, or to the first violation.
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         self.begin()?;
-        while let Some((at, what)) = self.queue.next() {
+        while let Some((at, what)) = self.queue.pop() {
             self.now = at;
             self.events += 1;
             self.happen(what)?;

@@ -46,7 +46,6 @@ impl Server {
         self.global.is_evacuated() && query != Some("exclude=evacuation")
     }
 
-    #[expect(clippy::too_many_lines, reason = "it has one arm for each route")]
     async fn answer_route(
         &self,
         (request, query): (&Parts, &Query),

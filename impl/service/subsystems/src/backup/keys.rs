@@ -80,7 +80,7 @@ async fn ask(
             }
             Ok(_) => {}
             Err(_) => {
-                result = Err(ringleader_archive::Error::Unavailable(PEER_IS_SILENT.to_owned()))
+                result = Err(ringleader_archive::Error::Unavailable(PEER_IS_SILENT.to_owned()));
             }
         }
     }

@@ -56,7 +56,7 @@ impl Coordinator {
                     update.await?;
                 }
                 Err(error @ ringleader_archive::Error::Unavailable(_)) => {
-                    result = Err(error.into())
+                    result = Err(error.into());
                 }
                 // The backup is unfinished, damaged or another cluster's. `ringleader backup list` shows those.
                 Ok(_) | Err(_) => {}

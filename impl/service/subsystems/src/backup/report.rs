@@ -146,7 +146,7 @@ impl Backups {
         for (at, (name, help)) in TABLE_METRICS.iter().enumerate() {
             let mut family = page.gauge(name, help);
             for (table, values) in &tables {
-                family.sample(&[("table", table.as_str())], &values[at]);
+                family.sample(&[("table", table.as_str())], values[at]);
             }
         }
         let mut jobs = page

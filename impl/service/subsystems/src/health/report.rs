@@ -286,7 +286,7 @@ impl Monitor {
     /// The gauges in Prometheus's text format. Those of the cluster are absent until the first survey has ended.
     pub fn write_metrics(&self, lacks_credentials: bool, page: &mut Page) {
         let mut gauge = |name: &str, help: &str, value: u64| {
-            page.gauge(&format!("ringleader_{name}"), help).value(value)
+            page.gauge(&format!("ringleader_{name}"), help).value(value);
         };
         let is_ready = !lacks_credentials && self.readiness().is_ok();
         gauge("ready", "1 if /readyz succeeds.", is_ready.into());

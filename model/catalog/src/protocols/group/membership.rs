@@ -294,6 +294,7 @@ pub(super) fn invoked() -> Vec<Event> {
 }
 
 /// Briefly describes a membership change, for diagrams.
+#[must_use]
 pub fn describe_change(change: Change) -> String {
     match change {
         Change::Add(id) => format!("operator: add replica {}", id.0),

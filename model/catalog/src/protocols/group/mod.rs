@@ -191,6 +191,7 @@ impl<C: relevance::Command> View<C> {
     /// Creates a view from a replica's log in memory and the machine that it would recover after a
     /// crash.
     #[doc(hidden)]
+    #[must_use]
     pub fn new(log: Log<C>, recovered: Group<C>) -> Self {
         Self { log, recovered }
     }
@@ -198,6 +199,7 @@ impl<C: relevance::Command> View<C> {
     /// Returns the lowest term that this replica can ever have again, allowing for a crash if
     /// `may_crash` is true.
     #[doc(hidden)]
+    #[must_use]
     pub fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
         if may_crash { machine.term().min(self.recovered.term()) } else { machine.term() }
     }

@@ -32,6 +32,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Command for C {}
 /// Classifies a message by its effect on the receiver. A message is obsolete only if the receiver
 /// would ignore it in this state and in every later state, even after a crash. The rules rely on
 /// two facts: durable terms and votes never regress, and `matched` never decreases within a term.
+#[must_use]
 pub fn receiver<C: Command>(
     from: ReplicaId,
     message: &Message<C>,
@@ -99,6 +100,7 @@ pub fn receiver<C: Command>(
 }
 
 /// Returns whether the sender may still need the response to its message.
+#[must_use]
 pub fn sender<C: Command>(
     (machine, view): (&Group<C>, &View<C>),
     message: &Message<C>,

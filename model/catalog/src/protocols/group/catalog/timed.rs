@@ -23,6 +23,7 @@ const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
 /// Returns timing rules with a lease of `span` ticks, which assumes a clock drift of at most
 /// `1 / of`.
 #[doc(hidden)]
+#[must_use]
 pub const fn lease(span: u64, of: u64) -> Timing {
     let drift = Drift { parts: 1, of };
     let lease = Lease { span: Tick(span), drift };
