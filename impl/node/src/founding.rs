@@ -115,7 +115,9 @@ impl Waiting {
     async fn answer(self: Rc<Self>, stream: Stream) -> Option<()> {
         let accepted = self.peers.accept(stream).await.ok()?;
         let mut stream = accepted.connection.stream;
-        (accepted.hello.from == INITIATOR).then_some(())?;
+        if accepted.hello.from != INITIATOR {
+            return None;
+        }
         expect(&mut stream, ASK_LOCK, HELLO_TIMEOUT).await.ok()?;
         let lock = (!self.is_locked.replace(true)).then(|| Granted(&self.is_locked))?;
         let length = u16::try_from(self.seeds.len()).ok()?.to_be_bytes();
@@ -125,7 +127,9 @@ impl Waiting {
             send(&mut stream, &[CONFIRM]).await.ok()?;
             order = timeout(LOCK_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
         }
-        (order == FOUND).then_some(())?;
+        if order != FOUND {
+            return None;
+        }
         send(&mut stream, &[FOUND]).await.ok()?;
         // Never release the founder's lock.
         std::mem::forget(lock);

@@ -47,7 +47,9 @@ pub(super) async fn probe(client: Node<NodeState>, node: NodeId) -> Option<(Node
 /// Returns the groups that cannot work without `node`, or `None` if the control plane does not
 /// answer.
 async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
-    registry.refresh().await.then_some(())?;
+    if !registry.refresh().await {
+        return None;
+    }
     let others = registry.nodes().into_iter().filter(|it| it.id != node);
     let probes =
         concurrently(others.map(|it| probe(registry.node().clone(), it.id)).collect()).await;

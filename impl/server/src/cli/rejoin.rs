@@ -75,7 +75,9 @@ async fn find_earlier_store(config: &Config, node: &Node<NodeState>) -> Option<N
     let is_new = || node.cluster().identity().cluster.is_none();
     loop {
         sleep(FOUNDING_TIME).await;
-        is_new().then_some(())?;
+        if !is_new() {
+            return None;
+        }
         let seeds: Vec<_> = config.peers().into_values().collect();
         let client = join::client(config, &seeds).ok()?;
         let registry = Registry::new(client.clone(), Vec::new());

@@ -33,7 +33,8 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 // The test function's name is the last segment of the test's path.
                 let last = wanted.name.rsplit("::").next().unwrap_or_default();
                 let package = wanted.package.strip_prefix("ringleader-").unwrap_or("server");
-                let folders = ["impl", "model"].map(|it| root.join(it).join(package));
+                let folders =
+                    ["impl", "impl/service", "model"].map(|it| root.join(it).join(package));
                 let folder = folders.iter().find(|it| it.is_dir());
                 let folder = folder.unwrap_or_else(|| panic!("{name}: no package {package}"));
                 let place = match wanted.target.as_str() {

@@ -335,7 +335,9 @@ impl<'s> Values<'s> {
                 Some((pile, start)) => model.expand(pile.get(0), *start, self.mode, &mut out),
                 None => model.inner.start(self.mode, &mut out),
             }
-            self.agrees(findings, &out, visited).then_some(())?;
+            if !self.agrees(findings, &out, visited) {
+                return None;
+            }
             let mut within = out.transitions.drain(..).filter(|it| it.to.is_some()).enumerate();
             let (at, transition) = within.find(|it| it.1.action == trail.action)?;
             let mut pile = model.inner.pile();

@@ -174,7 +174,9 @@ impl Scenario {
         let order = match *call {
             Call::Reread => return Some(Reply::View(before.replication()?.view.clone())),
             Call::Exchange { peer, .. } => {
-                world.is_linked(at, peer).then_some(())?;
+                if !world.is_linked(at, peer) {
+                    return None;
+                }
                 leader.answer = self.receive(world, &before, call)?;
                 return reply_of(leader.answer.as_ref());
             }

@@ -97,7 +97,9 @@ impl Scenario {
             }
             Event::Invite(at, other) => {
                 // The server first asks the other region whether the name is free.
-                world.regions[other].table.is_none().then_some(())?;
+                if world.regions[other].table.is_some() {
+                    return None;
+                }
                 history.invitations += 1;
                 // A table that was kept after its removal becomes wanted again when it invites a
                 // replica.
@@ -110,7 +112,9 @@ impl Scenario {
             Event::Remove(at, other) => {
                 let view = &world.regions[at].replication()?.view;
                 let member = view.peers().map(|it| it.0).find(|it| region_of(*it) == other)?;
-                (!view.may_end_before(member)).then_some(())?;
+                if view.may_end_before(member) {
+                    return None;
+                }
                 history.is_unwanted[other] = true;
                 history.has_removed_all |= history.is_unwanted[at]
                     && view.peers().all(|it| history.is_unwanted[region_of(it.0)]);

@@ -76,7 +76,9 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     // A member whose store id is unknown will not start the group, so the members with known stores
     // must form both quorums.
     let known = members.iter().filter(|it| it.store != 0).map(|it| it.slot).collect::<ReplicaSet>();
-    Quorum::both_are_met(known, expected.voters).then_some(())?;
+    if !Quorum::both_are_met(known, expected.voters) {
+        return None;
+    }
     let initial_config = InitialConfig::new(
         GroupId::CONTROL,
         child_peer_list(&members, expected.log_replicas),

@@ -111,7 +111,9 @@ pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
 
 fn leading_term(node: &Node) -> Option<Term> {
     // No planner runs while a recovery rebuilds its state.
-    node.with_host(|host| (!host.is_recovering()).then_some(()))??;
+    if node.with_host(|host| host.is_recovering())? {
+        return None;
+    }
     let status = node.with_host(|host| Some(host.replica(GroupId::CONTROL)?.status()))??;
     (status.role == Role::Leader).then_some(status.term)
 }

@@ -22,7 +22,10 @@ pub(super) fn next_retimestamping(router: &Router, group: GroupId) -> Option<che
     let look = |state: &NodeState| {
         state.tables().next_retimestamping(encoder.now_unix_ms(), encoder.index_lag_ms())
     };
-    may_retimestamp(node).then(|| node.reader(group).read_eventual(look))??
+    if !may_retimestamp(node) {
+        return None;
+    }
+    node.reader(group).read_eventual(look)?
 }
 
 /// Commits commands that re-timestamp a group's data, until none is left or one fails.

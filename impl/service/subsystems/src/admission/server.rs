@@ -294,7 +294,9 @@ impl Admission {
     fn pressure(&self) -> u32 {
         let of_group = |group| {
             let status = self.node.report(group)?.status;
-            (status.role == Role::Leader).then_some(())?;
+            if status.role != Role::Leader {
+                return None;
+            }
             let waiting = status.last.0.saturating_sub(status.applied.0) / BACKLOG_PER_PERCENT;
             let reader = self.node.reader(group);
             let index_lag = reader.read_eventual(|state| state.tables().index_backlog_percent());

@@ -80,8 +80,10 @@ impl Global {
         look: impl FnOnce(&NodeState) -> Option<T>,
     ) -> Option<T> {
         let node = &self.service.node;
-        (node.leader(group) == Some(node.id()))
-            .then(|| node.reader(group).read_eventual(look))??
+        if node.leader(group) != Some(node.id()) {
+            return None;
+        }
+        node.reader(group).read_eventual(look)?
     }
 
     /// Calls `look` on the group's share of the job's table. Returns `None` if this node does not

@@ -67,7 +67,9 @@ impl Monitor {
             || is_quorum(Quorum::Commit, &members, |it| evidence.answered.contains_key(&it));
         let wait = if is_likely { CONTROL_TIMEOUT } else { UNLIKELY_CONTROL_TIMEOUT };
         if confirm {
-            paced_timeout(wait, self.registry.refresh()).await.ok()?.then_some(())?;
+            if !paced_timeout(wait, self.registry.refresh()).await.ok()? {
+                return None;
+            }
         }
         let request = Request::Outlook(evidence.clone(), evidence.full.clone());
         if let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? {

@@ -256,7 +256,9 @@ impl Client {
         if number == BY_RESOURCE {
             // The partitions have the new policy only once the table is active again.
             let described = self.call("DescribeTable", &json!({ "TableName": table.name })).await;
-            (described.body["Table"]["TableStatus"] == "ACTIVE").then_some(())?;
+            if described.body["Table"]["TableStatus"] != "ACTIVE" {
+                return None;
+            }
         }
         for (is_late, reply) in tenant.probe(&table, 2 * GRACE_MS).await {
             world.record.add(ACCESS_EVENTS[3], (is_late && is_denied(&reply)).into());

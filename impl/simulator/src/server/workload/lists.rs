@@ -52,7 +52,9 @@ impl Client {
             (json!({ "Limit": self.random.pick(&[1, 1, 2, 100]) }), Vec::new());
         loop {
             let reply = self.call(operation, &body).await;
-            (self.judge(operation, &Premises::default(), &reply) == Outcome::Done).then_some(())?;
+            if self.judge(operation, &Premises::default(), &reply) != Outcome::Done {
+                return None;
+            }
             entries.extend_from_slice(list(&reply.body[member]));
             let Some(last) = reply.body.get(format!("LastEvaluated{key}")) else {
                 return Some(entries);

@@ -47,7 +47,9 @@ fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId,
     let value_in = |group| {
         let (reader, id) = (node.reader(group), table.id_text());
         let is_its = |it: &PartitionInfo| it.placement.source.table.to_string() == id;
-        reader.read_eventual(|it| it.tables().partitions().iter().any(is_its))?.then_some(())?;
+        if !reader.read_eventual(|it| it.tables().partitions().iter().any(is_its))? {
+            return None;
+        }
         let found = store.blocking(|| reader.read_eventual(|it| it.tables().lookup(&read)));
         let Ok(Found::Item { item, .. }) = found? else { return None };
         let answer = Answer::GetItem { item, consumed: None }.encode(&Place::default());

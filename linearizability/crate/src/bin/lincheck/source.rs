@@ -78,7 +78,10 @@ impl LongFile {
         let is_of_this_kind = lines.len() >= json_origin::EVENTS_MAX
             && lines.iter().all(|line| Reader::default().entry(line).is_ok())
             && FormatName::attempt(given, &start, Ok) == Ok(FormatName::JsonLines);
-        let file = is_of_this_kind.then(|| File::open(path).ok())??;
+        if !is_of_this_kind {
+            return None;
+        }
+        let file = File::open(path).ok()?;
         Some(Self { file, length })
     }
 

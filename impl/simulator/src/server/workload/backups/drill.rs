@@ -52,7 +52,9 @@ impl Client {
         let is_on = |it: &Rc<Table>| it.recovery.get().0 == Some(true);
         let deadline_ms = world.record.now_ms() + CREATION_MS_MAX;
         while self.shared.tables.borrow().values().filter(|it| is_on(it)).count() < 2 {
-            (world.record.now_ms() < deadline_ms).then_some(())?;
+            if world.record.now_ms() >= deadline_ms {
+                return None;
+            }
             sleep_ms(POLL_MS).await;
         }
         let sources: Vec<_> =
@@ -67,7 +69,9 @@ impl Client {
             let _ = timeout(GAP_WAIT, world.record.watch(GAP)).await;
         }
         sleep_ms(self.random.between(200, 2_000)).await;
-        (sources.len() > 1 && sources.iter().all(Source::is_recoverable)).then_some(())?;
+        if sources.len() <= 1 || !sources.iter().all(Source::is_recoverable) {
+            return None;
+        }
 
         let (prefix, had_stale_replica) = (self.new_copy_name(), had_stale_replica(&world));
         let mut words = format!("restore --archive s3://{ARCHIVE} --no-settings");
@@ -77,7 +81,9 @@ impl Client {
         if is_in_doubt {
             self.shared.archive.unknown_ms.set(Some(world.record.now_ms()));
         }
-        is_done.then_some(())?;
+        if !is_done {
+            return None;
+        }
         let mut values = Values::new();
         for source in &sources {
             let name = format!("{prefix}{}", source.table.name);
