@@ -73,13 +73,12 @@ impl FaultTarget for Nodes<'_> {
         self.settle().await
     }
 
-    async fn victim(
-        &mut self,
-        nemesis: &Nemesis,
-        drawn: usize,
-        hit: &[usize],
-    ) -> Result<Option<usize>> {
-        victim(nemesis, self, drawn, hit).await
+    fn node_count(&self) -> usize {
+        self.all.len()
+    }
+
+    async fn await_leader(&mut self) -> Result<usize> {
+        self.leader().await
     }
 
     async fn begin(&mut self, part: Part<'_>) -> Result<Held> {
@@ -125,28 +124,6 @@ async fn run_hook(
         nodes.hook(name, script, id, part.nemesis.name).await?;
     }
     Ok(())
-}
-
-/// Chooses the victim by its role, or starting from the randomly `drawn` node. Avoids the nodes in
-/// `hit` if possible. Returns `None` if the fault affects all nodes.
-async fn victim(
-    nemesis: &Nemesis,
-    nodes: &Nodes<'_>,
-    drawn: usize,
-    hit: &[usize],
-) -> Result<Option<usize>> {
-    let count = nodes.all.len();
-    let any = |except: Option<usize>| {
-        let candidates =
-            (0..count).map(|step| (drawn + step) % count).filter(|id| Some(*id) != except);
-        candidates.min_by_key(|id| hit.contains(id))
-    };
-    Ok(match nemesis.victim {
-        Victim::All => None,
-        Victim::One => any(None),
-        Victim::Leader => Some(nodes.leader().await?),
-        Victim::Follower => any(Some(nodes.leader().await?)),
-    })
 }
 
 fn each_process(

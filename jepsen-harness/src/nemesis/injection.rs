@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use tokio::time::{Instant, sleep_until};
 
+use super::catalog::Victim;
 use super::{Effect, FaultReport, Nemesis, title};
 use crate::history::Phase;
 use crate::recorder::Histories;
@@ -29,14 +30,11 @@ pub(crate) trait FaultTarget {
     /// Waits until a fault that is planned for the time `due` may begin.
     async fn await_turn(&mut self, due: Instant) -> Result<()>;
 
-    /// Chooses the victim by its role, or else starting from the node that the schedule has `drawn`.
-    /// `hit` lists the victims of the fault's earlier parts.
-    async fn victim(
-        &mut self,
-        nemesis: &Nemesis,
-        drawn: usize,
-        hit: &[usize],
-    ) -> Result<Option<usize>>;
+    /// Returns the number of nodes.
+    fn node_count(&self) -> usize;
+
+    /// Waits until a node leads, and returns that node.
+    async fn await_leader(&mut self) -> Result<usize>;
 
     /// Injects one part.
     async fn begin(&mut self, part: Part<'_>) -> Result<Self::Held>;
@@ -108,7 +106,7 @@ async fn begin_parts<'a, T: FaultTarget>(
     let context = || format!("fault {fault}");
     let (mut parts, mut hit, mut until) = (Vec::new(), Vec::new(), Instant::now());
     for nemesis in planned.fault.parts() {
-        let victim = target.victim(nemesis, planned.node, &hit).await.with_context(context)?;
+        let victim = victim(target, nemesis, planned.node, &hit).await.with_context(context)?;
         hit.extend(victim);
         progress(&format!("fault: {}", title(nemesis.name, victim)));
         histories.fault(nemesis.name, victim, Phase::Start);
@@ -121,6 +119,31 @@ async fn begin_parts<'a, T: FaultTarget>(
         parts.push((part, held));
     }
     Ok((parts, until))
+}
+
+/// Chooses the node that a nemesis hits, or returns `None` if the nemesis hits all nodes.
+async fn victim(
+    target: &mut impl FaultTarget,
+    nemesis: &Nemesis,
+    drawn: usize,
+    hit: &[usize],
+) -> Result<Option<usize>> {
+    let spared = match nemesis.victim {
+        Victim::All => return Ok(None),
+        Victim::Leader => return target.await_leader().await.map(Some),
+        Victim::Follower => Some(target.await_leader().await?),
+        Victim::One => None,
+    };
+    Ok(Some(choose_node(target.node_count(), drawn, spared, hit)))
+}
+
+/// Chooses one of `count` nodes, starting from the node that the schedule has `drawn`. Prefers a
+/// node that no earlier part of the same fault has `hit`. The `spared` node is chosen only if it is
+/// the only node.
+fn choose_node(count: usize, drawn: usize, spared: Option<usize>, hit: &[usize]) -> usize {
+    let nodes = (0..count).map(|step| (drawn + step) % count);
+    let chosen = nodes.min_by_key(|node| (Some(*node) == spared, hit.contains(node)));
+    chosen.expect("a system has at least one node")
 }
 
 /// Heals the parts of a fault in reverse order, and returns their combined effect.
@@ -145,4 +168,18 @@ async fn end_parts<T: FaultTarget>(
         record_end(part);
     }
     Ok(effect)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose_node;
+
+    #[test]
+    fn a_follower_fault_spares_the_leader_even_if_every_follower_was_hit() {
+        let leader = Some(0);
+        assert_eq!(choose_node(3, 0, leader, &[]), 1);
+        assert_eq!(choose_node(3, 0, leader, &[1]), 2);
+        assert_eq!(choose_node(3, 0, leader, &[1, 2]), 1);
+        assert_eq!(choose_node(3, 5, None, &[0, 1, 2]), 2);
+    }
 }

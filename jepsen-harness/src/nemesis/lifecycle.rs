@@ -1,9 +1,9 @@
-//! The lifecycle of one nemesis: choose its victim, inject it, then heal it and report its measured effect.
+//! The lifecycle of one nemesis: inject it into a Ringleader cluster, then heal it and report its measured effect.
 
 use anyhow::{Context, Result};
 use tokio::time::{Instant, sleep_until};
 
-use super::catalog::{Harm, Nemesis, Reach, Victim};
+use super::catalog::{Harm, Nemesis, Reach};
 use super::clock_and_disk::{self, Injected};
 use super::corruption::{self, Damaged};
 use super::injection::{FaultTarget, Part};
@@ -42,13 +42,13 @@ impl FaultTarget for Cluster {
         Ok(())
     }
 
-    async fn victim(
-        &mut self,
-        nemesis: &Nemesis,
-        drawn: usize,
-        hit: &[usize],
-    ) -> Result<Option<usize>> {
-        victim(nemesis, self, drawn, hit).await
+    fn node_count(&self) -> usize {
+        self.size()
+    }
+
+    async fn await_leader(&mut self) -> Result<usize> {
+        let leader = self.leader(RECOVERY_MAX).await;
+        leader.context("there is no leader although a majority should have one")
     }
 
     async fn begin(&mut self, part: Part<'_>) -> Result<Held> {
@@ -72,35 +72,6 @@ impl FaultTarget for Cluster {
     fn describe_recovery(report: &FaultReport) -> String {
         let took_ms = (report.recovered_ns - report.end_ns) / 1_000_000;
         format!("{}; all nodes follow one leader {took_ms} ms later", report.title())
-    }
-}
-
-/// Chooses the victim by its role, or starting from the randomly `drawn` node. Returns `None` if
-/// the fault affects all nodes.
-async fn victim(
-    nemesis: &Nemesis,
-    cluster: &mut Cluster,
-    drawn: usize,
-    hit: &[usize],
-) -> Result<Option<usize>> {
-    let nodes = cluster.size();
-    // When the victim is chosen at random, prefer a node that no other part of the same fault has
-    // hit.
-    let from_drawn = || (0..nodes).map(|step| (drawn + step) % nodes);
-    let fresh = |node: &usize| !hit.contains(node);
-    let one = |except: Option<usize>| {
-        let free = from_drawn().filter(|node| Some(*node) != except).find(fresh);
-        free.or(Some(drawn % nodes))
-    };
-    match nemesis.victim {
-        Victim::All => Ok(None),
-        Victim::One => Ok(one(None)),
-        Victim::Leader | Victim::Follower => {
-            let leader = cluster.leader(RECOVERY_MAX).await;
-            let leader =
-                leader.context("there is no leader although a majority should have one")?;
-            Ok(if nemesis.victim == Victim::Leader { Some(leader) } else { one(Some(leader)) })
-        }
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 /// immediately. Several conditions on one link are combined with [`Condition::and`].
 ///
 /// Probabilities are in thousandths. They apply to whole frames between replicas, because the
-/// protocol assumes a network that may lose, duplicate and reorder *messages*. Greetings always
-/// pass. A request that one node forwards to another may be lost, but is never duplicated or
+/// protocol assumes a network that may lose, duplicate and reorder *messages*. A `Hello`
+/// always passes. A request that one node forwards to another may be lost, but is never duplicated or
 /// reordered, because TCP never does that and so nothing guards against it. On a connection that
 /// does not carry Ringleader's frames, a loss closes the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -17,8 +17,8 @@ use crate::generator::Random;
 
 const HEADER_LENGTH: usize = 12;
 const MAGIC: &[u8] = b"RL";
-/// The frame kind of a greeting. A greeting is never dropped, because a connection cannot be
-/// established without it.
+/// The frame kind of `Hello`, the greeting of the first release, which is never dropped. The
+/// handshake of later releases may be lost like any other frame, and then the node dials again.
 const GREETING: u8 = 1;
 /// The frame kinds of messages between replicas, and of messages between hosts.
 const MESSAGES: [u8; 2] = [2, 9];
