@@ -10,6 +10,7 @@ use super::regions::{self, Site};
 use super::{Arguments, NODES, in_data};
 use crate::cli::endpoint::{self, Trust};
 use ringleader_cluster::store;
+use ringleader_frontend::reply::status::ReplicaRole;
 use ringleader_platform::config::Config;
 use ringleader_platform::exit::Failure;
 use ringleader_platform::system::{Work, blocking};
@@ -204,8 +205,8 @@ async fn await_replay(nodes: &[Node]) -> usize {
     let all_replay = async {
         for (at, node) in nodes.iter().enumerate() {
             while let Ok(status) = endpoint::plain_status(&node.endpoint.to_string()).await {
-                // A node that has joined holds no home group, so its status has no role.
-                if status.role.is_none()
+                // A node that has joined holds no home group, so it has nothing to replay.
+                if matches!(status.role, None | Some(ReplicaRole::None))
                     || (status.leader.is_some() && status.applied == status.last)
                 {
                     first.get_or_insert(at);
