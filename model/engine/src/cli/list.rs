@@ -27,7 +27,7 @@ pub(super) enum Tier {
     Quick,
     /// Takes minutes per model. Run it after changing a protocol.
     Standard,
-    /// Takes hours.
+    /// Has the largest bounds, and is too slow to run routinely.
     Deep,
 }
 

@@ -79,7 +79,7 @@ pub enum Tier {
     Quick,
     /// Takes minutes, and is run after a change to a protocol.
     Standard,
-    /// Takes hours.
+    /// Has the largest bounds, and is too slow to be run routinely.
     Deep,
 }
 
