@@ -65,8 +65,8 @@ fn encrypt_segment(
             }
             Damage { file, offset: offset as u64, expected, found: error.to_string() }.into()
         })?;
-        // Zero the bytes after the group. A recycled segment has old records after its seal, and
-        // may have them in the padding of a group whose write was torn there.
+        // Zero the bytes after the group. A recycled segment still has old records after its seal.
+        // If a crash interrupted a group's write, old records may also remain in its padding.
         let next = match kind {
             Kind::Seal => bytes.len(),
             Kind::Payload => offset + length.next_multiple_of(BLOCK),

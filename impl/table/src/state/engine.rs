@@ -107,7 +107,8 @@ impl<E: Engine> Tables<E> {
         stop.map_or(Ok(()), Err)
     }
 
-    /// Reads up to `limit` items under a prefix, starting after `cursor`.
+    /// Reads items under a prefix, starting after `cursor`. Stops after `limit` items or
+    /// `BACKGROUND_BYTES_MAX` bytes, so a short result does not mean that no items remain.
     pub(crate) fn meet(
         &self,
         prefix: &[u8],

@@ -11,7 +11,8 @@ impl<E: Engine> Tables<E> {
     /// Evaluates a read on the applied state.
     ///
     /// # Errors
-    /// When the engine fails or holds damaged bytes, or a read is pending.
+    /// Fails if the engine fails or holds damaged bytes, or if the read needs keys that have not
+    /// been loaded into memory yet.
     pub fn lookup(&self, read: &Read) -> Result<Found, TableError<E::Error>> {
         self.lookup_as(Version::V3, read)
     }

@@ -101,7 +101,8 @@ impl Twins {
             Step::Fork(after) => drop(self.split.fork(Token(after))),
             Step::Maintain(at) => drop(self.split.maintain(groups[at % groups.len()], 0)),
             Step::TimeToLive { enabled, attribute } => {
-                // Switching it on again is refused while the old records are being removed.
+                // Finish maintenance first, because a table refuses to enable TTL while it is still
+                // removing the expiry records of its previous TTL setting.
                 while maintain(&mut self.whole, 0) {}
                 while self.split.maintain(HOME, 0) {}
                 let update = UpdateTimeToLive {

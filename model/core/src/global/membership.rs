@@ -120,8 +120,8 @@ impl Membership {
     }
 
     /// Starts this replica's departure for a client's `DeleteTable`. Returns false, and does
-    /// nothing, while this region is removing another replica, because no other region would give
-    /// that replica up.
+    /// nothing, while this region is removing another replica. If this region left now, no region
+    /// would finish that removal.
     #[must_use]
     pub fn delete_table(&mut self) -> bool {
         if self.view.peers().any(|it| self.dismissed.contains(&it.0)) {

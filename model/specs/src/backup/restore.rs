@@ -21,7 +21,8 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 /// the other tables restore to an earlier time, but a table that is three ticks behind does not.
 const TICK_MS: u64 = 400_000;
 
-/// The delay between a transaction and the time that the rounds of the same tick seal.
+/// How far a backup round reaches past the latest transaction. Each tick of the model has one
+/// transaction, and a round in that tick archives all writes up to this much later.
 const SEAL_MS: u64 = 5_000;
 
 const TICKS_MAX: u64 = 3;

@@ -1,6 +1,6 @@
 //! Properties that hold for every sequence of inputs, however absurd: `step` never panics, and it
-//! commutes with rebasing and with renaming. The generated driver honors its contract, but peers
-//! and clients may send anything.
+//! gives corresponding results if the replica is first rebased, or if the replicas' ids are swapped.
+//! The generated driver honors its contract, but peers and clients may send anything.
 
 use crate::group::invariant::replica_is_sound;
 use crate::group::script::world::config;
