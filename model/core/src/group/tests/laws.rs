@@ -1,5 +1,6 @@
 //! Properties that hold for every sequence of inputs, however absurd: `step` never panics, and it
-//! gives corresponding results if the replica is first rebased, or if the replicas' ids are swapped.
+//! gives corresponding results if the replica's clock and write numbers are first shifted, or if the
+//! ids of the replicas are swapped.
 //! The generated driver honors its contract, but peers and clients may send anything.
 
 use crate::group::invariant::replica_is_sound;
