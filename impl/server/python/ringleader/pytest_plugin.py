@@ -14,7 +14,7 @@ _PORT = pytest.StashKey[int]()
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
-        "ringleader(nodes, index_lag, ttl_delay, throttling, region, arguments): configures the fixtures of Ringleader",
+        "ringleader(nodes, port, index_lag, ttl_delay, throttling, region, arguments): configures Ringleader's fixtures",
     )
 
 

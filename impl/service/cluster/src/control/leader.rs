@@ -20,6 +20,7 @@ use ringleader_node::Outcome;
 use ringleader_platform::config::agreed::{self, Agreed};
 use ringleader_platform::peer_service::PeerService;
 use ringleader_platform::system::{Limit, Random, limit};
+use ringleader_replica::host::Host;
 use ringleader_replica::{ReplicatedState as _, Role};
 use ringleader_state::{codec, control};
 use ringleader_table::request::Read;
@@ -111,7 +112,7 @@ pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
 
 fn leading_term(node: &Node) -> Option<Term> {
     // No planner runs while a recovery rebuilds its state.
-    if node.with_host(|host| host.is_recovering())? {
+    if node.with_host(Host::is_recovering)? {
         return None;
     }
     let status = node.with_host(|host| Some(host.replica(GroupId::CONTROL)?.status()))??;

@@ -66,10 +66,8 @@ impl Monitor {
         let is_likely = members.is_empty()
             || is_quorum(Quorum::Commit, &members, |it| evidence.answered.contains_key(&it));
         let wait = if is_likely { CONTROL_TIMEOUT } else { UNLIKELY_CONTROL_TIMEOUT };
-        if confirm {
-            if !paced_timeout(wait, self.registry.refresh()).await.ok()? {
-                return None;
-            }
+        if confirm && !paced_timeout(wait, self.registry.refresh()).await.ok()? {
+            return None;
         }
         let request = Request::Outlook(evidence.clone(), evidence.full.clone());
         if let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? {
