@@ -372,8 +372,9 @@ impl Member {
         bytes: usize,
         job: impl FnOnce(Reply<T>) -> Job,
     ) -> Pending<T> {
-        // Never let an administrative call exceed its budget, because it starts at once and cannot
-        // be canceled.
+        // Pass `false`, so that a call fails when the budget is used up. Other calls may wait
+        // instead, because dropping their `Pending` frees them. An administrative call starts at
+        // once and cannot be canceled, so only the budget limits its memory.
         let (budget, lane) = &self.shared.lanes.jobs;
         submit((budget, lane), false, bytes, job)
     }

@@ -30,10 +30,10 @@ use tokio::time::{Instant, sleep, timeout};
 const ADDRESS_SERVICE: u8 = 1;
 const TABLE_SERVICE: u8 = 2;
 
-/// The service that asks a member how far it has trimmed its log. A request holds a peer list
-/// version and a log index. The member takes a snapshot unless it has one that covers that index.
-/// It answers with the index up to which it has durably trimmed its log, or 0 if it lacks that
-/// version of the peer list.
+/// The service that makes a member trim its log, so that the slots of former members can be reused.
+/// A request holds a peer list version and a log index. The member takes a snapshot unless it has
+/// one that covers that index. It answers with the index up to which it has durably trimmed its
+/// log. A member with an older peer list answers 0, so that the caller keeps waiting.
 pub(super) const LOG_SERVICE: u8 = 3;
 
 /// The service that notifies a member that a recovery has excluded it.

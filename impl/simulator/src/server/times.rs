@@ -15,8 +15,8 @@ use std::ops::Range;
 /// use a reading of a peer's clock, and drift further from there.
 const ERROR_MS: u64 = 4 * READING_ERROR_MS.unsigned_abs();
 
-/// The time after the last fault within which data that was timestamped under an accepted clock
-/// step gets the right time again.
+/// How long the cluster may take, after the last fault, to correct the timestamps that it wrote
+/// while it followed a wrong clock.
 const RETIMESTAMPING_MS: u64 = 10_000;
 
 const STREAM_RETENTION_MS: u64 = 86_400_000;

@@ -65,8 +65,8 @@ fn a_dead_learner_holds_back_neither_the_log_nor_other_changes() {
     });
     assert_eq!(zero.report().term, 1);
 
-    // A member whose id is below 64 starts in the slot with the same number, but the learner has
-    // already taken that slot.
+    // Member 1 would normally take slot 1, but the learner already has that slot. Adding member 1
+    // must work anyway, and both members must end up with the same state.
     let one = site.first_start(1);
     zero.add_member(1, site.address(1)).wait().unwrap();
     let learner = start(config).unwrap();

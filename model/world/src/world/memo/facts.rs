@@ -10,8 +10,9 @@ use std::sync::Mutex;
 
 /// The facts about one node state.
 pub(in crate::world) struct NodeFacts {
-    /// The [`crate::world::network::Ends::waiting`] bundle for each receiver. Empty unless the
-    /// world forgets obsolete waiting messages.
+    /// For each receiver, the id of the bundle of messages that wait for this node's disk before
+    /// they are sent (see [`crate::world::network::Ends::waiting`]). The bundles are empty unless
+    /// the world forgets such messages once they are obsolete.
     pub(in crate::world) waiting: [u32; NODES_MAX],
     pub(in crate::world) promises: Promises,
     /// The id of the node's implicit message.
