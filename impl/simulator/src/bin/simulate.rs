@@ -19,8 +19,11 @@ fn main() -> ExitCode {
 fn run_released_program(_: &Arguments) -> Result<u8> {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let manifest = checkout.join("released/sim/Cargo.toml");
+    // An installed program must not build anything, although its sources may still be in cargo's cache. Only a program
+    // in a target directory has the folder `deps` beside it.
+    let is_installed = !env::current_exe()?.with_file_name("deps").is_dir();
     ensure!(
-        manifest.exists(),
+        !is_installed && manifest.exists(),
         "the simulation of one Raft group is in the package ringleader-sim: install that package, or run `simulate server`"
     );
     eprintln!(
@@ -33,7 +36,7 @@ fn run_released_program(_: &Arguments) -> Result<u8> {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--no-default-features", "--bin", "simulate"]);
     cargo.arg("--manifest-path").arg(&manifest).arg("--target-dir").arg(&target);
-    let cannot_build = || format!("cannot build {}", manifest.display());
-    ensure!(cargo.status().with_context(cannot_build)?.success(), cannot_build());
+    let status = cargo.status().context("cannot run cargo")?;
+    ensure!(status.success(), "cannot build {}", manifest.display());
     Err(Command::new(target.join("debug/simulate")).args(env::args_os().skip(1)).exec().into())
 }

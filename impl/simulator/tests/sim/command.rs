@@ -14,6 +14,17 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
+fn an_installed_program_names_the_package_of_the_retired_simulation_and_builds_nothing() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let installed = folder.path().join("simulate");
+    std::fs::hard_link(env!("CARGO_BIN_EXE_simulate"), &installed).unwrap();
+    let output =
+        Command::new(installed).args(["--seeds", "1"]).env("CARGO", "false").output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).contains("install that package"), "{}", text(&output.stderr));
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_run_of_servers_is_reported_and_drawn() {
     let arguments = ["server", "--seeds", "1", "--operations", "5", "--story", "--json"];
