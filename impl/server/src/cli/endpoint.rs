@@ -198,13 +198,21 @@ async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Full<Bytes>>,
 ) -> io::Result<(u16, Value)> {
+    let is_status = request.uri().path() == STATUS;
     let answer = http::send_once(stream, request, ANSWER_LENGTH_MAX).await.map_err(|failure| {
         failure.of_stream().map_or_else(no_node, |it| io::Error::new(it.kind(), it.to_string()))
     })?;
     if answer.status() == 400 && answer.headers().get(UPGRADE).is_some_and(|it| it == "TLS/1.3") {
         return Err(io::Error::other("the port speaks TLS: use https:// and --authority FILE"));
     }
-    Ok((answer.status().as_u16(), serde_json::from_slice(answer.body()).map_err(|_| no_node())?))
+    match serde_json::from_slice(answer.body()) {
+        Ok(document) => Ok((answer.status().as_u16(), document)),
+        // Every release has the status route. A node answers a route that it lacks in plain text.
+        Err(_) if is_status => Err(no_node()),
+        Err(_) => Err(io::Error::other(
+            "this is no ringleader node, or it runs an earlier release that lacks this request",
+        )),
+    }
 }
 
 /// Fails with an error that names the time limit if `asking` does not end in time.
