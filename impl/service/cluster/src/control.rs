@@ -6,7 +6,7 @@
 //! | [`leader`] | the leader of the control group | runs the planner and answers requests |
 //! | [`census`] | the leader of the control group | sums up the health of all groups |
 //! | [`agent`] | every node | reports the local replicas and executes the planner's steps |
-//! | [`registry`] | every node and router | caches nodes, home groups and values; finds the leader |
+//! | `registry` | every node and router | caches nodes, home groups and values; finds the leader |
 //! | [`history`] | every node and router | provides the cluster's era and the findings of its checks |
 //! | [`directory`] | every node and router | looks up partitions |
 

@@ -20,6 +20,10 @@
     clippy::return_self_not_must_use,
     reason = "only the other crates of the server call this crate"
 )]
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "maintainers read these comments, with private items"
+)]
 
 pub mod admission;
 pub mod backup;

@@ -6,7 +6,7 @@
 //! same positions. To detect that, a log records its [`Runs`], and anyone who relies on the log
 //! keeps a [`Mark`] of it. A log that does not cover a mark has been rolled back.
 //!
-//! Nodes apply this check to each other's logs, in [`crate::host::witness`]. A whole cluster
+//! Nodes apply this check to each other's logs, in [`crate::host::data_loss`]. A whole cluster
 //! applies it to the revisions of its control plane, as a [`History`]. Each recovery, and each
 //! rollback that a mark reveals, begins a new [`Era`] of the cluster. Each era has its own range of
 //! positions, and state that was derived in an earlier era is rebuilt.
