@@ -11,6 +11,9 @@
 /// The comment is the flag's help. A setting with `#[arg(skip)]` has no flag, so only the file can set it. A setting
 /// without a default is an `Option` in `Config`, unless it is in the section `required`. `#[omit_if = "function"]` leaves
 /// a value out when a configuration is written to a file. The section `routers` holds plain fields of `RouterFlags`.
+///
+/// The parts of a setting must come in this order: the comment, `#[omit_if]`, `#[arg]`, `#[serde]`. The comment and
+/// `#[arg]` are required. The compiler reports any other order as "no rules expected" a token.
 macro_rules! settings {
     (
         required { $($(#[doc = $required_doc:literal])+ #[arg $required_arg:tt] $required:ident: $required_type:ty,)* }

@@ -1,6 +1,7 @@
 //! Every setting of a node or a router, with its help text, its flag, its type and its default.
 //!
-//! A setting is declared here and nowhere else. [`settings!`] explains the syntax.
+//! This is the only declaration of a setting in the code, and [`settings!`] explains the syntax. A new setting also
+//! needs a row in `docs/reference/configuration.md`, which a test compares with this file.
 
 use super::access::WhenFull;
 use super::address::Address;
