@@ -31,9 +31,14 @@ fn prove(arguments: &[&str], code: i32) -> String {
 #[ignore = "slow"]
 fn dropping_any_guard_fails_its_proof() {
     let said = prove(&["--proofs", "--guards"], 0);
-    for guards in [40, 17, 12, 19, 35, 20, 18, 6, 8] {
-        assert!(said.contains(&format!("for {guards} of {guards} guards")), "{said}");
+    let counts = [40, 17, 12, 19, 35, 20, 18, 8, 8];
+    let lines: Vec<&str> = said.lines().filter(|line| line.contains("-guards ")).collect();
+    assert_eq!(lines.len(), counts.len(), "{said}");
+    for (line, guards) in lines.iter().zip(counts) {
+        assert!(line.ends_with(&format!("for {guards} of {guards} guards")), "{said}");
     }
+    let page = fs::read_to_string(root().join("docs/internals/proofs.md")).unwrap();
+    assert!(page.contains(&format!("each of the {} guards", counts.iter().sum::<u32>())));
 }
 
 #[test]
