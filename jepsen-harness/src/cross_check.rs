@@ -69,6 +69,21 @@ pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
     check(model, &["--bounds", "quick"], traces).await
 }
 
+/// Reads the results that an earlier `model check --json` has written to a file.
+///
+/// # Errors
+///
+/// If the file cannot be read, or does not hold the results of at least one model.
+#[doc(hidden)]
+pub fn read(file: &Path) -> Result<Vec<Exploration>> {
+    let read = || {
+        let document: Document = serde_json::from_slice(&std::fs::read(file)?)?;
+        ensure!(!document.models.is_empty(), "it lists no model");
+        Ok(document.models)
+    };
+    read().with_context(|| format!("cannot use the results in {}", file.display()))
+}
+
 /// Runs stateright on one served model for each entry of [`ROWS`], and returns a row for each
 /// comparison.
 pub async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {

@@ -132,6 +132,28 @@ fn verdicts_become_documents_and_exit_codes() {
 
 #[test]
 #[ignore = "slow"]
+fn earlier_results_replace_the_check_of_the_models() {
+    let stage = stage();
+    let results = r#"{"models":[{"name":"group","protocol":"election","verdict":"holds",
+        "states":777,"bounds":"3 replicas","depth":9,"seconds":0.5}]}"#;
+    let file = stage.path().join("checkout/earlier.json");
+    let arguments = ["--json", "--explored", "earlier.json", "--explored-seconds", "1000"];
+
+    fs::write(&file, results).unwrap();
+    let ended = verify(&stage, &arguments);
+    assert!(!ended.stderr.contains("exploring: check --bounds quick"), "{}", ended.stderr);
+    let document: Value = serde_json::from_str(&ended.stdout).unwrap();
+    assert_eq!(document["models"][0]["states"], 777);
+    assert!(document["seconds"].as_f64().unwrap() > 1000.0);
+
+    fs::write(&file, r#"{"models":[]}"#).unwrap();
+    let document: Value = serde_json::from_str(&verify(&stage, &arguments).stdout).unwrap();
+    assert_eq!(document["parts"][0]["part"], "models");
+    assert_eq!(document["parts"][0]["verdict"], "void");
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_summary_groups_models_and_lists_only_what_failed() {
     let stage = stage();
     let words =

@@ -3,8 +3,10 @@
 //! `cargo run` cannot do that job, because it selects the dependencies' features for one package, and so compiles the
 //! dependencies again for each program. The launcher has no dependencies, and builds with `--workspace`.
 
+mod first_run;
+
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -39,10 +41,17 @@ fn launch() -> io::Result<io::Error> {
         return Err(io::Error::other(format!("the first argument must be one of {known}")));
     };
     let this = env::current_exe()?;
-    // The first verdict of `verify` needs the checker. `verify` builds the other programs while it checks the models.
-    let programs: &[&str] = if program == "verify" { &["model", "verify"] } else { &[program] };
-    if !build(programs, &this).status()?.success() {
-        return Err(io::Error::other(format!("cargo could not build {}", programs.join(" and "))));
+    let mut arguments: Vec<OsString> = arguments.collect();
+    if program == "verify" {
+        // Arguments can ask for something other than the models, such as `--help` or a mutant.
+        if arguments.is_empty() && !this.with_file_name(program).exists() {
+            build(&["model"], &this)?;
+            arguments = first_run::check_models(this.parent().unwrap_or(&this))?;
+        }
+        // `verify` builds the remaining programs itself, while it checks the models.
+        build(&["model", "verify"], &this)?;
+    } else {
+        build(&[program], &this)?;
     }
     // A program reads its package's name, as `cargo run` sets it, to learn that it runs from a checkout.
     Ok(Command::new(this.with_file_name(program))
@@ -51,8 +60,8 @@ fn launch() -> io::Result<io::Error> {
         .exec())
 }
 
-/// Returns the command that builds these programs in the profile of the launcher, and so into its directory.
-fn build(programs: &[&str], launcher: &Path) -> Command {
+/// Builds these programs in the profile of the launcher, and so into its directory.
+fn build(programs: &[&str], launcher: &Path) -> io::Result<()> {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     // Some build scripts run again when these variables change, and everything above them is compiled again.
     for (name, _) in env::vars_os() {
@@ -64,5 +73,8 @@ fn build(programs: &[&str], launcher: &Path) -> Command {
     let profile = launcher.parent().and_then(Path::file_name).filter(|it| *it != "debug");
     command.args(["build", "--workspace", "--profile"]).arg(profile.unwrap_or(OsStr::new("dev")));
     command.args(programs.iter().flat_map(|program| ["--bin", program]));
-    command
+    if !command.status()?.success() {
+        return Err(io::Error::other(format!("cargo could not build {}", programs.join(" and "))));
+    }
+    Ok(())
 }

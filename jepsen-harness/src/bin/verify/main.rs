@@ -80,6 +80,13 @@ struct Arguments {
     /// Also write the verdicts as JUnit XML.
     #[arg(long)]
     junit: Option<PathBuf>,
+    /// The output of `model check --json`, to use instead of checking the models again. The first `cargo verify` of a
+    /// checkout passes this, because it checks the models before it builds this program.
+    #[arg(long, hide = true, conflicts_with = "mutant")]
+    explored: Option<PathBuf>,
+    /// How long that check took, which counts towards the duration of this run.
+    #[arg(long, hide = true, requires = "explored")]
+    explored_seconds: Option<u32>,
     /// Print a shell completion script and exit.
     #[arg(long, value_name = "SHELL", exclusive = true)]
     completions: Option<clap_complete::Shell>,
@@ -203,7 +210,7 @@ async fn clean(
     let building = Building::start(later).map_err(Failure::with(BROKEN))?;
     findings.build_seconds = progress.seconds();
 
-    check_models(&model, out, progress, findings).await;
+    check_models(&model, arguments.explored.as_deref(), out, progress, findings).await;
     progress.say(&format!("verdict of the models: {}", overall(&findings.rows)));
     let idle_since = progress.seconds();
     if let Some(mut building) = building
@@ -236,11 +243,22 @@ async fn clean(
     Ok(())
 }
 
-/// Explores the quick models, and repeats some of them on stateright.
-async fn check_models(model: &Path, out: &Path, progress: Progress, findings: &mut Findings) {
-    progress.say("checking the models at quick bounds");
+/// Explores the quick models, unless the file `explored` has their results already, and repeats some of them on stateright.
+async fn check_models(
+    model: &Path,
+    explored: Option<&Path>,
+    out: &Path,
+    progress: Progress,
+    findings: &mut Findings,
+) {
     let traces = out.join("traces");
-    match cross_check::explore(model, &traces).await {
+    let explored = if let Some(file) = explored {
+        cross_check::read(file)
+    } else {
+        progress.say("checking the models at quick bounds");
+        cross_check::explore(model, &traces).await
+    };
+    match explored {
         Ok(explored) => findings.models = explored,
         Err(error) => findings.void("models", &error),
     }
@@ -395,7 +413,8 @@ fn conclude(
     progress: Progress,
     findings: &Findings,
 ) -> Result<String, Failure> {
-    let seconds = progress.seconds() - findings.build_seconds;
+    let earlier_seconds = arguments.explored_seconds.map_or(0.0, f64::from);
+    let seconds = earlier_seconds + progress.seconds() - findings.build_seconds;
     let file = out.join("report.html");
     let mut command = format!(
         "{} --seconds {} --seed {}",
