@@ -1,8 +1,8 @@
 //! Checks the models before `verify` itself has been built, so that a fresh clone gives its first verdicts sooner.
 //!
-//! `verify` needs the HTTP client, TLS and the harness, which together are a quarter of the time until it can start.
-//! The model checker needs none of them. So the first `cargo verify` builds the checker alone, runs it, and then hands
-//! its results to `verify`, which does not check the models again.
+//! `verify` needs the HTTP client, TLS and the harness, and compiling those would delay the first verdict by more than
+//! a third. The model checker needs none of them. So the first `cargo verify` builds the checker alone, runs it, and
+//! then hands its results to `verify`, which does not check the models again.
 
 use std::ffi::OsString;
 use std::fs::File;
