@@ -85,7 +85,11 @@ pub(crate) fn explore_within<S: Finite>(
         let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
         return Finding::failed(
             Verdict::Void,
-            format!("found {} states, but the model has {expected}\n", seen.len()),
+            format!(
+                "found {} states, but the model is pinned at {expected}\n\
+                 If you meant to change the protocol, run `cargo model check --repin` first.\n",
+                seen.len()
+            ),
         );
     }
     Finding::holds(edges, subject.coverage())
