@@ -497,9 +497,7 @@ fn configuration(
     let mut text = format!(
         "id = {id}\ndata_dir = {data}\napi_address = \"{api}\"\npeer_address = \"{peer}\"\n"
     );
-    if reads == Reads::ReadIndex {
-        text.push_str("lease = false\n");
-    }
+    writeln!(text, "lease = {}", reads == Reads::Lease).expect("a string takes everything");
     for (replica, address) in group.iter().enumerate() {
         write!(text, "[[replicas]]\nid = {replica}\naddress = \"{address}\"\n")
             .expect("a string takes everything");

@@ -195,6 +195,8 @@ impl Supervisor {
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = {KV_GRACE_SECONDS}\nkv_abandon_after = 8"
         ));
+        // Even seeds keep the default, in which a majority confirms each strong read.
+        lines.extend((setup.seed % 2 == 1).then(|| "lease = true".to_owned()));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
         // A JSON string is also a valid TOML string.
         let flight_dir =

@@ -394,7 +394,7 @@ fn plan(
         server: server.to_owned(),
         directory: out.to_owned(),
         load_time: Duration::from_secs(arguments.seconds()),
-        reads: Reads::Lease,
+        reads: Reads::ReadIndex,
         faults: faults.to_vec(),
         seed,
         load: Load { clients: 16, rate: 2_000, timeout: Duration::from_secs(1) },

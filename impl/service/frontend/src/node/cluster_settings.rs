@@ -25,7 +25,6 @@ const INHERITED: &[&str] = &[
     "heartbeat_interval_ms",
     "index_lag_ms",
     "kv_",
-    "lease",
     "rebalance",
     "region",
     "split_",

@@ -129,8 +129,13 @@ fn configured(settings: Figment, data_dir: &Path) -> Extracted {
 }
 
 /// Returns, as TOML, the settings that a node inherited from its cluster when it joined.
+///
+/// A stored `lease` is left out. It may be the former default, which nobody chose, and whether a
+/// lease is safe depends on this node's machine.
 fn inherited(data_dir: &Path) -> Option<String> {
-    toml::to_string(read_table(&data_dir.join(JOINED))?.get("settings")?.as_table()?).ok()
+    let mut settings = read_table(&data_dir.join(JOINED))?.get("settings")?.as_table()?.clone();
+    settings.remove("lease");
+    toml::to_string(&settings).ok()
 }
 
 fn read_table(path: &Path) -> Option<toml::Table> {
@@ -142,12 +147,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_inherits_the_settings_that_version_1_has_stored() {
+    fn a_node_inherits_the_settings_that_version_1_has_stored_except_the_lease() {
         let directory = tempfile::tempdir().unwrap();
         let stored = include_str!("joined-v1.toml").replace("heal_after = 300", "heal_after = 301");
         std::fs::write(directory.path().join("joined.toml"), stored).unwrap();
         let addresses = "api_address = '127.0.0.1:27412'\npeer_address = '127.0.0.1:27413'";
         let settings = Figment::from(Toml::string(addresses)).merge(("data_dir", directory.path()));
-        assert_eq!(Config::extract(settings, false).unwrap().heal_after, 301);
+        let config = Config::extract(settings.clone(), false).unwrap();
+        assert_eq!((config.heal_after, config.lease), (301, false));
+        assert!(Config::extract(settings.merge(("lease", true)), false).unwrap().lease);
     }
 }

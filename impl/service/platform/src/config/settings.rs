@@ -117,11 +117,11 @@ settings! {
         #[omit_if = "admission::Settings::is_default"]
         #[arg(skip)]
         admission_settings: admission::Settings = admission::Settings::default(),
-        // A lease assumes that the rates of the clocks are close. Without a lease, a majority confirms each strong
-        // read.
+        // A lease gives stale reads if the leader's machine is paused together with its clock, so only an operator
+        // can choose it. Without a lease, a majority confirms each strong read.
         /// Whether a leader serves strong reads under a lease, without a round of messages.
         #[arg(long, value_name = "true|false", env = "RINGLEADER_LEASE")]
-        lease: bool = true,
+        lease: bool = false,
         /// The ids of the members with which the group began. They never change, and the default is all replicas. Any
         /// other replica starts empty and waits until `ringleader members` adds it.
         #[arg(skip)]

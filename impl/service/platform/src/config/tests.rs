@@ -38,6 +38,8 @@ fn a_file_is_a_configuration_with_defaults() {
     assert_eq!(config.peers().into_keys().collect::<Vec<_>>(), [ReplicaId(0)]);
     let group = config.group();
     assert_eq!(group.voters.size(), 2);
+    assert!(group.timing.lease.is_none());
+    let group = load(&format!("lease = true\n{GOOD}")).unwrap().group();
     // A follower's promise not to elect another leader expires before the follower's own election
     // timer fires.
     let lease = group.timing.lease.unwrap();
@@ -47,7 +49,11 @@ fn a_file_is_a_configuration_with_defaults() {
 
 #[test]
 fn every_node_waits_out_the_lease_of_any_other() {
-    let settings = ["election_timeout_ms = 100", "election_timeout_ms = 60000", "lease = false"];
+    let settings = [
+        "lease = true\nelection_timeout_ms = 100",
+        "lease = true\nelection_timeout_ms = 60000",
+        "",
+    ];
     let all = settings.map(|it| load(&format!("{it}\n{GOOD}")).unwrap().timing());
     let longest = all.iter().filter_map(|it| Some(it.lease?.wait())).max();
     assert_eq!(all.map(|it| it.promise), [longest; 3]);
