@@ -133,6 +133,7 @@ def main() -> None:
     run = Run(arguments, Tools(Path("wrk"), arguments.directory))
     cluster = Ringleader("ringleader", run.tools, arguments.server)
     files = {"credentials": signing.CREDENTIALS, "access_secret_file": secrets.token_hex(32)}
+    files["peer_secret_file"] = secrets.token_hex(32)
     for name, text in files.items():
         (cluster.directory / name).write_text(text)
     cluster.settings = [f"{name} = {json.dumps(str(cluster.directory / name))}" for name in files]

@@ -298,7 +298,10 @@ class Signed(Ringleader):
         super().__init__(name, tools, server)
         file = self.directory / "credentials"
         file.write_text(CREDENTIALS)
-        self.settings = [f"credentials = {json.dumps(str(file))}", *settings]
+        secret = self.directory / "peer.secret"
+        secret.write_text("the secret of a benchmark")
+        files = {"credentials": file, "peer_secret_file": secret}
+        self.settings = [*(f"{name} = {json.dumps(str(path))}" for name, path in files.items()), *settings]
 
     def await_partitions(self, at_least: int) -> int:
         """Waits until there are so many, and their number has not changed for some seconds."""

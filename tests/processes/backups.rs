@@ -222,7 +222,7 @@ fn damage_is_named_and_never_restored() {
 
 #[test]
 fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
-    let cluster = &with_fixture("archive = \"copy\"\ncredentials = \"keys\"");
+    let cluster = &with_fixture(&format!("{}archive = \"copy\"", crate::cluster::SIGNED));
     fs::write(cluster.path("keys"), KEYS).unwrap();
     let _node = cluster.start(0, &["--bootstrap"]);
     for route in ["create", "restore", "kv/create", "kv/restore"] {

@@ -98,7 +98,7 @@ struct Service {
 
 /// Configures `count` nodes. If `signed` is set, they accept only signed requests.
 fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
-    let credentials = if signed { "credentials = \"keys\"\n" } else { "" };
+    let credentials = if signed { crate::cluster::SIGNED } else { "" };
     let cluster = Cluster::new(count, &format!("{credentials}{settings}"));
     std::fs::write(cluster.path("keys"), signer::CREDENTIALS).unwrap();
     let nodes = (0..count).map(|id| cluster.address(id)).collect();

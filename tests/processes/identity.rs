@@ -125,10 +125,16 @@ fn peers_and_repairs_must_have_the_secret() {
 }
 
 #[test]
-fn credentials_without_a_secret_start_with_a_warning() {
-    let cluster = fresh("credentials = \"keys\"");
-    std::fs::write(cluster.path("keys"), crate::members::KEYS).unwrap();
-    cluster.expect("config check --config 0.toml", 0, "THE PEER PORT IS NOT PROTECTED");
-    let _node = cluster.start(0, &["--bootstrap"]);
-    assert!(cluster.log(0).contains("THE PEER PORT IS NOT PROTECTED"));
+fn a_node_that_requires_signatures_does_not_start_with_an_open_peer_port() {
+    for setting in ["credentials = \"keys\"", "client_api = false"] {
+        let cluster = fresh(setting);
+        std::fs::write(cluster.path("keys"), crate::members::KEYS).unwrap();
+        for command in ["config check", "serve"] {
+            cluster.expect(
+                &format!("{command} --config 0.toml"),
+                2,
+                "set peer_secret_file or peer_tls",
+            );
+        }
+    }
 }

@@ -76,7 +76,7 @@ fn plain() -> Options {
 
 #[test]
 fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
-    let cluster = Cluster::new(1, "credentials = \"keys\"");
+    let cluster = Cluster::new(1, crate::cluster::SIGNED);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     let _node = cluster.start(0, &["--bootstrap"]);
     let signed = |secret| {

@@ -28,7 +28,7 @@ fn of_groups(status: &Value, field: &str) -> Vec<Value> {
 
 #[test]
 fn with_credentials_a_change_must_be_signed() {
-    let settings = "credentials = \"keys\"\nregion = \"eu-west-3\"\nmembers = [0, 1]";
+    let settings = &format!("{}region = \"eu-west-3\"\nmembers = [0, 1]", crate::cluster::SIGNED);
     let cluster = Cluster::new(3, settings);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     std::fs::write(cluster.path("wrong"), KEYS.replace("right", "wrong")).unwrap();

@@ -82,7 +82,7 @@ fn the_last_of_three_nodes_returns_everything_that_it_had() {
 
 #[test]
 fn a_recovery_needs_a_signature() {
-    let cluster = Cluster::new(1, "credentials = \"keys\"");
+    let cluster = Cluster::new(1, crate::cluster::SIGNED);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     let _node = cluster.start(0, &["--bootstrap"]);
     for line in ["POST /ringleader/recover?lost=1&confirm", "GET /ringleader/recover"] {

@@ -87,13 +87,13 @@ fn no_request_fails_or_counts_twice_while_a_table_splits_and_nodes_restart_and_d
 
 #[test]
 fn a_router_says_why_it_does_not_start() {
-    let settings = "credentials = \"keys\"";
+    let settings = crate::cluster::SIGNED;
     let cluster = Cluster::new(1, settings);
     let keys = "[a]\naws_access_key_id=A\naws_secret_access_key=s\n";
     std::fs::write(cluster.path("keys"), keys).unwrap();
     std::fs::write(cluster.path("router.toml"), "data_dir = \"data\"").unwrap();
     let _node = cluster.start(0, &["--bootstrap"]);
-    let join = format!("router --join {}", cluster.peer_address(0));
+    let join = format!("router --peer-secret-file peer.secret --join {}", cluster.peer_address(0));
     cluster.expect("router --api-address 127.0.0.1:0", 2, "join: name the peer address");
     cluster.expect(&join, 2, "api_address: it is missing");
     cluster.expect("router --config router.toml", 2, "unknown field: found `data_dir`");

@@ -6,7 +6,7 @@ use serde_json::json;
 
 #[test]
 fn only_the_command_changes_a_setting_or_opens_the_cluster() {
-    let cluster = Cluster::new(1, "credentials = \"keys\"\nkv_tombstone_grace = 86400");
+    let cluster = Cluster::new(1, &format!("{}kv_tombstone_grace = 86400", crate::cluster::SIGNED));
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     let node = cluster.start(0, &["--bootstrap"]);
     until(|| cluster.path("data-0/settings.json").exists());

@@ -18,6 +18,9 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// The environment variable with which `model mutants` selects one of the mutants in a build.
 const MUTANT: &str = "RINGLEADER_MUTANT";
 
+/// The settings of a node that requires signatures. The test must write the file `keys`.
+pub(crate) const SIGNED: &str = "credentials = \"keys\"\npeer_secret_file = \"peer.secret\"\n";
+
 /// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
@@ -107,6 +110,7 @@ impl Cluster {
     pub(crate) fn in_directory(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
         let ports = || (0..count).map(|_| port::free()).collect::<Vec<_>>();
         let (api_ports, peer_ports) = (ports(), ports());
+        std::fs::write(directory.path().join("peer.secret"), "the secret of the peers").unwrap();
         let mut replicas = String::new();
         for (id, port) in peer_ports.iter().enumerate() {
             writeln!(replicas, "[[replicas]]\nid = {id}\naddress = \"127.0.0.1:{port}\"").unwrap();

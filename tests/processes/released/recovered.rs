@@ -156,7 +156,11 @@ fn a_node_that_the_recovery_gave_up_is_still_fenced() {
 fn a_key_of_that_release_has_the_rights_of_its_user() {
     let east = Region::unpack("9a444629-east");
     std::fs::write(east.cluster.path("keys"), KEYS).unwrap();
-    let _node = east.start(&["--credentials=keys", "--access-secret-file=secret"]);
+    let _node = east.start(&[
+        "--credentials=keys",
+        "--peer-secret-file=secret",
+        "--access-secret-file=secret",
+    ]);
     let [id, secret] =
         ["access_key_id", "secret_access_key"].map(|it| east.recorded.key[it].as_str().unwrap());
     let access = Access::default().signing_in(id, secret, None);

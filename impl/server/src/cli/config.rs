@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
     check(&config)?;
-    for warning in config.open_peer_port().into_iter().chain(tls::doubt(&config)?) {
+    if let Some(warning) = tls::doubt(&config)? {
         eprintln!("ringleader: warning: {warning}");
     }
     let mut settings = toml::Table::try_from(&config).expect("a configuration is TOML");

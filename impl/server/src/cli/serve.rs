@@ -177,7 +177,7 @@ pub(super) async fn serve(
     connections: usize,
     ready: Ready,
 ) -> Result<Ended, Failure> {
-    for warning in config.open_peer_port().into_iter().chain(tls::problems(config)?) {
+    for warning in tls::problems(config)? {
         tracing::warn!("{warning}");
     }
     store::encryption::check_key(config)?;

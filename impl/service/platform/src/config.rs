@@ -162,21 +162,22 @@ impl Config {
         Ok(Some(secret.to_vec()))
     }
 
-    /// Returns a warning if clients must sign their requests but the peer port accepts any
-    /// connection.
-    pub fn open_peer_port(&self) -> Option<String> {
-        let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
-        (is_open && !self.is_open()).then(|| {
-            format!(
-                "THE PEER PORT IS NOT PROTECTED: whoever reaches {} can read and change all data without \
-                 credentials; set peer_secret_file or peer_tls on every node",
-                self.peer_address
-            )
-        })
+    /// Fails if clients must sign their requests but the peer port accepts any connection. A router
+    /// with keys of its own could join through that port, and serve all data.
+    fn check_peer_port(&self) -> Result<(), String> {
+        if self.is_open() || self.peer_secret_file.is_some() || self.peer_tls.is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "peer_secret_file: whoever reaches {} could read and change all data without credentials; \
+             set peer_secret_file or peer_tls on every node and router",
+            self.peer_address
+        ))
     }
 
     pub fn check(&self) -> Result<(), String> {
         self.check_access()?;
+        self.check_peer_port()?;
         self.check_threads()?;
         self.check_regions()?;
         kv::check(self)?;

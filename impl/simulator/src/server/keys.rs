@@ -8,7 +8,7 @@ pub(super) const ROOT: (&str, &str) = ("ROOT", "secret");
 /// The `access_grace` of [`SETTINGS`].
 pub(super) const GRACE_MS: u64 = 2_000;
 
-pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\naccess_secret_file = \"/access.secret\"\naccess_grace = 2\naudit_bytes = 65536";
+pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\npeer_secret_file = \"/peer.secret\"\naccess_secret_file = \"/access.secret\"\naccess_grace = 2\naudit_bytes = 65536";
 
 /// Returns the content of the credentials file or of a secret file. These files are not on the
 /// simulated disk, so no fault affects them.
@@ -19,6 +19,7 @@ pub(super) fn file(path: &Path) -> Option<Vec<u8>> {
                 .into(),
         ),
         "/access.secret" => Some(vec![b's'; 32]),
+        "/peer.secret" => Some(vec![b'p'; 32]),
         "/regions.secret" => Some(vec![b'r'; 32]),
         _ => None,
     }

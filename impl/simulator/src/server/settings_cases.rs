@@ -13,6 +13,8 @@ use serde_json::json;
 use std::path::Path;
 use std::rc::Rc;
 
+const PEER_SECRET: &str = "peer_secret_file = \"/peer.secret\"\n";
+
 fn write(world: &World, machine: usize, path: &str, text: &str) {
     let disk = world.machines()[machine].disk.borrow().clone();
     let files = FileSystem { disk, configuration: String::new() };
@@ -21,7 +23,12 @@ fn write(world: &World, machine: usize, path: &str, text: &str) {
 
 fn give_credentials(world: &World, machine: usize) {
     write(world, machine, "/keys", "[a]\naws_access_key_id=A\naws_secret_access_key=s\n");
-    write(world, machine, EXTRA_SETTINGS, "credentials = \"/keys\"\n");
+    write(world, machine, EXTRA_SETTINGS, &format!("{PEER_SECRET}credentials = \"/keys\"\n"));
+}
+
+/// Gives a machine the peer secret, without which no node starts with credentials.
+fn give_secret(world: &World, machine: usize) {
+    write(world, machine, EXTRA_SETTINGS, PEER_SECRET);
 }
 
 async fn restart(world: &World, machine: usize) {
@@ -37,6 +44,7 @@ async fn unsigned(client: &mut Connections, machine: usize) -> Option<u16> {
 fn a_founder_without_credentials_never_serves_a_cluster_that_has_them() {
     on_founders(|world| {
         (0..2).for_each(|machine| give_credentials(&world, machine));
+        give_secret(&world, 2);
         async move {
             let client = &mut Connections::new(&world, "client".to_owned());
             for _ in 0..60 {
@@ -52,17 +60,21 @@ fn a_founder_without_credentials_never_serves_a_cluster_that_has_them() {
 
 #[test]
 fn a_running_router_stops_serving_when_the_last_node_gets_credentials() {
-    on_founders(|world| async move {
-        supervisor::start(&world, Role::Router);
-        sleep_ms(3_000).await;
-        let client = &mut Connections::new(&world, "client".to_owned());
-        for machine in 0..FOUNDERS {
-            assert_eq!(unsigned(client, FOUNDERS).await, Some(200));
-            give_credentials(&world, machine);
-            restart(&world, machine).await;
+    on_founders(|world| {
+        (0..FOUNDERS).for_each(|machine| give_secret(&world, machine));
+        async move {
+            supervisor::start(&world, Role::Router);
+            give_secret(&world, FOUNDERS);
+            sleep_ms(3_000).await;
+            let client = &mut Connections::new(&world, "client".to_owned());
+            for machine in 0..FOUNDERS {
+                assert_eq!(unsigned(client, FOUNDERS).await, Some(200));
+                give_credentials(&world, machine);
+                restart(&world, machine).await;
+            }
+            sleep_ms(4_000).await;
+            assert_eq!(unsigned(client, FOUNDERS).await, Some(503));
         }
-        sleep_ms(4_000).await;
-        assert_eq!(unsigned(client, FOUNDERS).await, Some(503));
     });
 }
 
