@@ -144,8 +144,8 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BoxError> {
 /// Encodes a value like [`encode`], and checks that decoding will not change it.
 ///
 /// # Errors
-/// When the value's `Serialize` fails, the value is nested too deeply, or one of its `Some`s would
-/// be decoded as `None`.
+/// When the value's `Serialize` fails, the value is nested too deeply, its encoding cannot be
+/// decoded, or one of its `Some`s would be decoded as `None`.
 #[doc(hidden)]
 pub fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, BoxError> {
     encode_within(value, DEPTH_MAX, decode)
@@ -157,9 +157,13 @@ fn encode_within<T: Serialize>(
     decode: fn(&[u8]) -> Result<T, BoxError>,
 ) -> Result<Vec<u8>, BoxError> {
     let (ambiguous, bytes) = (ambiguous_options(value, levels)?, encode(value)?);
-    // Decode the value to see whether a `Some` is really lost. A type may distinguish it from
-    // `None` by itself, for example by omitting a field that is `None`.
-    if ambiguous > 0 && ambiguous_options(&decode(&bytes)?, levels)? < ambiguous {
+    // Serde's attributes can make a type write what it cannot read. Such a snapshot would replace the
+    // log, and such a command would halt every member.
+    let decoded =
+        decode(&bytes).map_err(|error| format!("its encoding cannot be decoded again: {error}"))?;
+    // A `Some` is not always lost: a type may distinguish it from `None` by itself, for example by
+    // omitting a field that is `None`.
+    if ambiguous > 0 && ambiguous_options(&decoded, levels)? < ambiguous {
         let why = "it holds a value such as `Some(None)` or `Some(())`, which would be decoded as `None`; \
                    use an enum of your own in place of the outer `Option`";
         return Err(why.into());

@@ -70,7 +70,7 @@ fn start(site: &Site) -> Member<Garden> {
 }
 
 #[track_caller]
-fn assert_no_snapshot(site: &Site, member: &Member<Garden>, words: &str) {
+fn assert_no_snapshot<M: StateMachine>(site: &Site, member: &Member<M>, words: &str) {
     for call in [member.take_snapshot(), member.backup(site.path(9))] {
         let error = call.wait().unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
@@ -129,4 +129,41 @@ fn a_some_never_arrives_as_none() {
     assert_no_snapshot(&site, &member, words);
     drop(member);
     assert_eq!(start(&site).read(|it| it.limit == Some(Limit(None))).wait(), Ok(true));
+}
+
+/// A state that omits an empty list, and then misses that field when it is decoded.
+#[derive(Default, Serialize, Deserialize)]
+struct Sparse {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    owners: Vec<u8>,
+    commands: u8,
+}
+
+impl StateMachine for Sparse {
+    type Command = Option<Self>;
+    type Answer = ();
+    type Query = ();
+    type Reply = u8;
+
+    fn apply(&mut self, _: u64, _: Option<Self>) -> Result<(), Halt> {
+        self.commands += 1;
+        Ok(())
+    }
+
+    fn query(&self, (): ()) -> u8 {
+        self.commands
+    }
+}
+
+#[test]
+fn what_cannot_be_decoded_is_neither_proposed_nor_kept_as_a_snapshot() {
+    let (site, words) = (Site::new(1), "missing field `owners`");
+    site.config(0).init().unwrap();
+    let start = || Member::start(site.config(0), Sparse::default()).unwrap();
+    let member = start();
+    assert_refused(member.apply(&Some(Sparse::default())), words);
+    member.apply(&None).wait().unwrap();
+    assert_no_snapshot(&site, &member, words);
+    drop(member);
+    assert_eq!(start().query(&()).wait(), Ok(1));
 }
