@@ -21,7 +21,7 @@ pub struct Program {
 /// The database server.
 pub const SERVER: Program = Program { package: "ringleader", name: "ringleader" };
 /// The model checker.
-pub const MODEL: Program = Program { package: "ringleader-checker", name: "model" };
+pub const MODEL: Program = Program { package: "ringleader-catalog", name: "model" };
 
 /// Returns the path of each of these programs, in the same order.
 ///

@@ -1,5 +1,5 @@
 //! Measures how much memory is allocated while the content of a native request is decoded. The
-//! frames around the content are measured in `impl/wire/tests/wire/hostile.rs`; see
+//! frames around the content are measured in `impl/internal/wire/tests/wire/hostile.rs`; see
 //! `docs/internals/decisions/storage.md`.
 
 use ringleader_api::native::{self, NativeRequest};

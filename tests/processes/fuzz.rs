@@ -61,7 +61,7 @@ const KEPT_TABLE: &str = "kept";
 /// Returns the operation and body of one violating request for each constraint of the service
 /// model.
 fn violations() -> Vec<(&'static str, String)> {
-    let all = include_str!("../../impl/api/tests/api/model/violations.tsv").lines();
+    let all = include_str!("../../impl/internal/api/tests/api/model/violations.tsv").lines();
     let parts = all.filter_map(|line| {
         let mut parts = line.split('\t');
         Some((parts.next()?, parts.next()?))

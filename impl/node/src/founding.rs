@@ -3,7 +3,7 @@
 //! The *initiator* is the process that starts the founding. It locks every seed and, transitively,
 //! the seeds of those seeds. A lock is an open connection to a node's peer port, after the usual
 //! handshake, and a waiting node grants only one lock at a time. The initiator then follows
-//! [`ringleader_core::history::founding`], and the node that it orders to found the cluster never
+//! [`ringleader_protocols::history::founding`], and the node that it orders to found the cluster never
 //! grants a lock again. As a result, among nodes whose seeds lead to each other, at most one founds
 //! a cluster, and none does while any of them is silent or already has a store.
 //!
@@ -17,8 +17,8 @@ use crate::peer::{
     Cluster, Connection, FIRST_CLIENT, HandshakeError, PeerTls, Peers, Target, identify,
 };
 use crate::system::{Listener, Stream};
-use ringleader_core::history::founding::{Attempt, Next};
-use ringleader_core::host::NodeId;
+use ringleader_protocols::history::founding::{Attempt, Next};
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::cluster::{ClusterId, Purpose, Rejection};
 use ringleader_wire::frame::Incarnation;
 use std::cell::Cell;

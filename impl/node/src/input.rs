@@ -2,9 +2,9 @@
 
 use crate::outcome::{ChangeOutcome, Outcome};
 use ringleader_core::group::Change;
-use ringleader_core::host::{GroupId, NodeId, PeerId, PeerList};
 use ringleader_core::ids::{ReplicaId, RequestId};
-use ringleader_core::recovery::Force;
+use ringleader_protocols::host::{GroupId, NodeId, PeerId, PeerList};
+use ringleader_protocols::recovery::Force;
 use ringleader_replica::Event;
 use ringleader_replica::host::AssignRefusal;
 use ringleader_storage::wal::WriteError;

@@ -287,8 +287,8 @@ pub(crate) const PINGS_PER_TICK: usize = 64;
 
 /// The rule for health levels: a disk or link is rated as failed after 1.5 s of slow samples, and
 /// as healthy again after 10 s of quick samples.
-pub(crate) const GRADING: ringleader_core::host::replica_health::Grading =
-    ringleader_core::host::replica_health::Grading { strikes: 6, probation: 40 };
+pub(crate) const GRADING: ringleader_protocols::host::replica_health::Grading =
+    ringleader_protocols::host::replica_health::Grading { strikes: 6, probation: 40 };
 
 /// A log commit counts as quick if it takes less than this, and as slow if it takes at least
 /// `DISK_SLOW`, which is longer than the usual election timeout. The gap between the two is wide

@@ -6,8 +6,8 @@
 use crate::driver::OpenCommit;
 use crate::space::{Room, Space};
 use crate::stopwatch::Stopwatch;
-use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
 use ringleader_wire::Command;

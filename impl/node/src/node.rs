@@ -15,9 +15,9 @@ use crate::waits::Waits;
 use crate::wal::{Journal, Journals};
 use bytes::Bytes;
 use ringleader_core::group::Change;
-use ringleader_core::host::data_loss::Runs;
-use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
+use ringleader_protocols::host::data_loss::Runs;
+use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{ReplicatedState, Role, Status};
 use ringleader_storage::store::Store;
@@ -434,10 +434,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
     #[doc(hidden)]
     #[must_use]
     pub fn has_slow_disk(&self, peer: NodeId) -> bool {
-        self.0
-            .network
-            .replica_health(peer)
-            .is_some_and(|it| it.disk == ringleader_core::host::replica_health::HealthLevel::Failed)
+        self.0.network.replica_health(peer).is_some_and(|it| {
+            it.disk == ringleader_protocols::host::replica_health::HealthLevel::Failed
+        })
     }
 
     /// Starts the store's queued jobs. Call this after changing a view or a record outside the

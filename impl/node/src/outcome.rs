@@ -1,7 +1,7 @@
 //! How requests, membership changes and calls end.
 
-use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::{Outcome as ReplicaOutcome, Refusal};
 use ringleader_wire::Command;
 

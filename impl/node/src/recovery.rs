@@ -3,8 +3,8 @@
 
 use crate::input::Input;
 use crate::node::Node;
-use ringleader_core::host::{GroupId, NodeId};
-use ringleader_core::recovery::Force;
+use ringleader_protocols::host::{GroupId, NodeId};
+use ringleader_protocols::recovery::Force;
 use ringleader_replica::ReplicatedState;
 use ringleader_replica::host::WriteFilter;
 use std::collections::BTreeSet;

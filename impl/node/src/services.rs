@@ -9,7 +9,7 @@ use crate::peer::Network;
 use crate::system::{self, Call, Hint};
 use crate::tasks::{LocalBoxFuture, Spawner};
 use bytes::Bytes;
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::peer::{Payload, PeerFrame, Ticket};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

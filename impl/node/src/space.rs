@@ -9,8 +9,8 @@ use crate::limits::{FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SER
 use crate::node::Node;
 use crate::system::{Work, blocking};
 use bytes::Bytes;
-use ringleader_core::host::NodeId;
 use ringleader_core::quorum::Quorum;
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::ReplicatedState;
 use ringleader_replica::host::Host;
 use ringleader_storage::disk::{DiskSpace, Volume};

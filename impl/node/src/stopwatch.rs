@@ -11,8 +11,8 @@
 use crate::limits::SCHEDULER_SAMPLE_INTERVAL;
 use crate::system::SchedulerStatistics;
 use crate::waits::{Finished, SlowRequests, Wait, Waited, Waits};
-use ringleader_core::host::GroupId;
 use ringleader_core::ids::LogIndex;
+use ringleader_protocols::host::GroupId;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

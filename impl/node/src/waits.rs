@@ -2,7 +2,7 @@
 //! requests.
 
 use crate::limits::{SLOW_REQUEST, SLOW_REQUEST_LOG_INTERVAL};
-use ringleader_core::host::GroupId;
+use ringleader_protocols::host::GroupId;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -1,9 +1,9 @@
 //! The state machine that a replica applies committed commands to, and its snapshots.
 
 use ringleader_core::group::Membership;
-use ringleader_core::host::InitialConfig;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
+use ringleader_protocols::host::InitialConfig;
 use ringleader_storage::engine::Snapshot;
 use ringleader_wire::Command;
 use std::error::Error;

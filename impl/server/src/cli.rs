@@ -34,7 +34,7 @@ mod validate;
 mod waiting;
 
 use clap::{CommandFactory, Parser, Subcommand};
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;

@@ -1,15 +1,7 @@
 //! The Ringleader server: a node, a stand-alone router, and the commands that operate a cluster.
 //!
 //! This crate holds the command line: it parses arguments, opens ports and handles signals. The rest of the server is in
-//! the crates under `impl/service`. Each crate depends only on the crates below it in this table.
-//!
-//! | Crate | Job |
-//! |---|---|
-//! | `ringleader-frontend` | Speaks HTTP and the native protocol, checks access, caches reads, and assembles a node. |
-//! | `ringleader-subsystems` | Runs admission control, backups, global tables, Dynamo mode and the health checks. |
-//! | `ringleader-cluster` | Opens the data directory, runs the control plane, and routes and executes requests. |
-//! | `ringleader-archive` | Reads and writes the archive of backups. |
-//! | `ringleader-platform` | Provides settings, clocks, credentials, metrics and the operating system. |
+//! the crates under `impl/internal`, which `docs/internals/architecture.md` lists.
 
 #![forbid(unsafe_code)]
 

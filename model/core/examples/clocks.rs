@@ -5,7 +5,7 @@
 //! A Lamport timestamp puts any two writes in order, even if neither knew of the other, so a store
 //! that keeps the higher one drops a write. A version vector shows that they are concurrent.
 
-use ringleader_core::dynamo::{Clock, Dot};
+use ringleader_core::causality::{Clock, Dot};
 
 const NODES: [&str; 2] = ["A", "B"];
 

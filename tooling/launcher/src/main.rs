@@ -19,8 +19,8 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("model", "ringleader-catalog"),
     ("prove", "ringleader-refinement"),
     ("ringleader", "ringleader"),
-    ("simulate", "ringleader-simulator"),
-    ("simulate-dynamo", "ringleader-simulator"),
+    ("simulate", "ringleader-sim"),
+    ("simulate-dynamo", "ringleader-sim"),
     ("verify", "jepsen-harness"),
 ];
 

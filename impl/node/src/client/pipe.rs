@@ -93,7 +93,7 @@ impl Pipe {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_core::host::GroupId;
+    use ringleader_protocols::host::GroupId;
 
     fn pipe() -> (Pipe, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(8);

@@ -4,8 +4,8 @@
 use crate::clock::Clock;
 use crate::local::Local;
 use crate::system::{self, Hint};
-use ringleader_core::host::GroupId;
 use ringleader_core::ids::{ReplicaId, Term};
+use ringleader_protocols::host::GroupId;
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::Recording;
 use std::fmt;

@@ -4,7 +4,7 @@
 //! the process did, even if it is killed. The file is never synced, so it survives a process crash
 //! but not a power failure.
 
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::full_recording::{self, EXTENSION, Header, Turn};
 use std::fs::{self, File};
 use std::io::{self, Write as _};

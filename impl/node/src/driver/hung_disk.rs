@@ -11,9 +11,9 @@
 
 use super::Driver;
 use crate::limits::{DISK_SUSPECT, OVERTAKEN_MAX};
-use ringleader_core::host::GroupId;
-use ringleader_core::host::replica_health::HealthLevel;
 use ringleader_core::quorum::{Quorum, ReplicaSet};
+use ringleader_protocols::host::GroupId;
+use ringleader_protocols::host::replica_health::HealthLevel;
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState};
 use std::cell::{Cell, RefCell};

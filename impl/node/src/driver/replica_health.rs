@@ -1,7 +1,7 @@
 //! Rates the health of this node's disk and links at each tick, and transfers leadership away from
 //! the node if either is rated as failed.
 //!
-//! The rules are in [`ringleader_core::host::replica_health`]. A transfer waits until the leader's own
+//! The rules are in [`ringleader_protocols::host::replica_health`]. A transfer waits until the leader's own
 //! disk has stored its writes, so it cannot complete if the disk hangs entirely.
 //! [`super::hung_disk`] handles that case.
 
@@ -11,11 +11,11 @@ use crate::limits::{
     ANNOUNCEMENT_TICKS, DISK_PROBE_TICKS, DISK_QUICK, DISK_SLOW, GRADING, STORE_HUNG, WATCH_TICK,
     YIELD_MAX, YIELD_REST, YIELDS_PER_TICK,
 };
-use ringleader_core::host::replica_health::{
+use ringleader_core::ids::{IoNumber, ReplicaId};
+use ringleader_protocols::host::replica_health::{
     Gauge, HealthLevel, ReplicaHealth, Sample, Voter, successor,
 };
-use ringleader_core::host::{GroupId, NodeId};
-use ringleader_core::ids::{IoNumber, ReplicaId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::host::{Host, PROBES};
 use ringleader_replica::{LogRecord, Replica, ReplicatedState};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use crate::limits::{
 use crate::outcome::{Outcome, RefusedBecause};
 use crate::stopwatch::{Stopwatch, Timeline};
 use crate::waits::Wait;
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_wire::peer::Ticket;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};

@@ -6,7 +6,7 @@ use crate::input::Asked;
 use crate::local::Local;
 use crate::stopwatch::{LogProgress, Timeline};
 use crate::waits::Wait;
-use ringleader_core::host::GroupId;
+use ringleader_protocols::host::GroupId;
 use ringleader_replica::{Replica, ReplicatedState};
 use tokio::time::Instant;
 

@@ -18,10 +18,10 @@ use super::upkeep::{FENCE_SERVICE, LOG_SERVICE};
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
 use bytes::Bytes;
 use ringleader_core::group::Change;
-use ringleader_core::host::NodeId;
-use ringleader_core::host::member_table::{Edit, Standing};
 use ringleader_core::ids::ReplicaId;
-use ringleader_core::recovery::{Verdict, force};
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::member_table::{Edit, Standing};
+use ringleader_protocols::recovery::{Verdict, force};
 use ringleader_replica::embed::{
     Amendment, GROUP, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, Response, TableEdit,
 };

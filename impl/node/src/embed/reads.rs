@@ -14,8 +14,8 @@ use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of}
 use crate::limits::{APPLY_SLICE, CALL_TIMEOUT};
 use crate::outcome::{Outcome, RefusedBecause};
 use bytes::Bytes;
-use ringleader_core::host::NodeId;
 use ringleader_core::ids::LogIndex;
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::embed::{
     ANSWERS_BYTES_MAX, Application, BYTES_MAX, GROUP, Items, Place, Request, Response, guarded,
 };

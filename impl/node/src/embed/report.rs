@@ -2,8 +2,8 @@
 
 use super::error::Error;
 use super::service::{Service, State};
-use ringleader_core::host::NodeId;
-use ringleader_core::host::member_table::Standing;
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::member_table::Standing;
 use ringleader_replica::Replica;
 use ringleader_replica::embed::{GROUP, Members};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! The addresses of other nodes, both those from the configuration and those learned at run time.
 
 use crate::limits::{ADDRESS_LENGTH_MAX, PEERS_MAX};
-use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
+use ringleader_protocols::host::NodeId;
 use ringleader_storage::store::Store;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

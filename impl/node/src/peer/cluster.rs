@@ -3,9 +3,9 @@
 
 use super::tls::PeerTls;
 use ring::hmac;
-use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::embed::Lineage;
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity, Proof};
 use std::cell::{Cell, RefCell};

@@ -6,8 +6,8 @@
 
 use crate::input::Arrived;
 use bytes::Bytes;
-use ringleader_core::host::NodeId;
-use ringleader_core::host::data_loss::{DataLossDetector, Greeting, Runs};
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::data_loss::{DataLossDetector, Greeting, Runs};
 use ringleader_storage::store::Store;
 use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;

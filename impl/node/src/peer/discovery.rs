@@ -12,7 +12,7 @@ use super::network::Network;
 use super::seeds::{self, Target, Welcome};
 use crate::limits::RECONNECT_DELAY_MAX;
 use crate::tasks::LocalBoxFuture;
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::cluster::Rejection;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

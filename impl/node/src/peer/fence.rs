@@ -4,7 +4,7 @@
 use super::network::Network;
 use crate::input::Arrived;
 use bytes::Bytes;
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::peer::{Payload, PeerFrame};
 use std::collections::BTreeSet;
 use std::rc::Rc;

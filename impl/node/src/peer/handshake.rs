@@ -24,7 +24,7 @@ use super::transport::{self, Connection, step};
 use crate::limits::{COMPARE_DELAY_MAX, HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, PROBE_TIMEOUT};
 use crate::system::{self, Stream};
 use bytes::BytesMut;
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::cluster::{
     FeatureLevel, HANDSHAKE_FRAME_LENGTH_MAX, Handshake, Identity, Nonce, Purpose, Rejection,
     Report,

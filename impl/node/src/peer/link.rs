@@ -6,7 +6,7 @@
 use super::data_loss::SharedDetector;
 use crate::limits::{LINK_ANSWER_BYTES_MAX, LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES};
 use ringleader_core::group::Message;
-use ringleader_core::host::GroupId;
+use ringleader_protocols::host::GroupId;
 use ringleader_wire::Command;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::frame::{self, Frame, GroupNumber};

@@ -6,8 +6,8 @@
 
 use crate::limits::SPACE_SERVICE;
 use bytes::{Bytes, BytesMut};
-use ringleader_core::host::NodeId;
-use ringleader_core::host::replica_health::{HealthLevel, ReplicaHealth};
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::replica_health::{HealthLevel, ReplicaHealth};
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::{self, AnyFrame, Payload, PeerFrame};
 

@@ -23,8 +23,8 @@ use crate::limits::{
     ANNOUNCEMENT_TICKS, MUTE_TICKS, PEERS_MAX, PINGS_PER_TICK, REDIAL_TICKS_MAX, REDIAL_TICKS_MIN,
     RELAY_ROUTE_TICKS, SNAPSHOT_STUCK_TICKS, STALL_TICKS, WANTED_TICKS,
 };
-use ringleader_core::host::NodeId;
-use ringleader_core::host::replica_health::ReplicaHealth;
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::replica_health::ReplicaHealth;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::peer::PeerFrame;
 use std::cell::{Cell, RefCell};

@@ -6,7 +6,7 @@ use super::transport::read_some;
 use crate::input::{Arrived, Input};
 use crate::limits::FRAME_TIMEOUT;
 use bytes::BytesMut;
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_wire::frame::{Frame, FrameError, GroupNumber, Incarnation, Layout, Repair};
 use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
 use std::io;

@@ -6,7 +6,7 @@
 //! estimate.
 
 use crate::limits::{ECHO_LOST_TICKS, ECHO_TICKS, ROUND_TRIP_MAX, ROUND_TRIP_MIN};
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;

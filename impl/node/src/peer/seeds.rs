@@ -7,7 +7,7 @@ use super::tls::PeerTls;
 use super::transport::{read_some, step};
 use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::system;
-use ringleader_core::host::NodeId;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
 use std::net::SocketAddr;

@@ -6,7 +6,7 @@
 //! that the call can also do in a real cluster.
 
 use super::simulated;
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use std::time::Duration;
 use tokio::time::sleep;
 

@@ -26,7 +26,7 @@ pub(crate) use scheduler::SchedulerStatistics;
 
 use crate::tasks::LocalBoxFuture;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use ringleader_core::host::{GroupId, NodeId};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_wire::packet::Packet;
 use rustix::time::{ClockId, clock_gettime};
 use std::any::{Any, TypeId};

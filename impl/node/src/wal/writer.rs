@@ -4,7 +4,7 @@
 use crate::error::NodeError;
 use crate::limits::{FULL_INTERVAL, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
 use crate::system::{self, System, Work};
-use ringleader_handoff::{BatchQueue, Mailbox, Poster, mailbox};
+use ringleader_mailbox::{BatchQueue, Mailbox, Poster, mailbox};
 use ringleader_replica::LogRecord;
 use ringleader_replica::group_commit::{self, Written};
 use ringleader_storage::wal::{Wal, WriteError};

@@ -1,7 +1,7 @@
 //! Tests that a node honors the `Machine` contract for a machine other than the replication group.
 //! The tests use real sockets, and the real log on a simulated disk whose power they control.
 
-#[path = "../../../simulator/tests/sim/tickets.rs"]
+#[path = "../../../sim/tests/sim/tickets.rs"]
 mod tickets;
 
 use ringleader_core::ids::{ReplicaId, RequestId};

@@ -3,9 +3,9 @@
 
 use super::members::{Amendment, TableEdit};
 use crate::state::StateError;
-use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::NodeId;
 use ringleader_wire::Command;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 

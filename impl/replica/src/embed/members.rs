@@ -6,10 +6,10 @@
 //! recovery. The comments below call this *the conversion*.
 
 use super::encoding::{Reader, Writer};
-use ringleader_core::host::member_table::{Edit, EditRefusal, MemberTable, Standing};
-use ringleader_core::host::{Member, NodeId, PeerId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::member_table::{Edit, EditRefusal, MemberTable, Standing};
+use ringleader_protocols::host::{Member, NodeId, PeerId};
 use ringleader_wire::codec;
 use std::collections::BTreeMap;
 

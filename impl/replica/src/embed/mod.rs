@@ -63,9 +63,9 @@ pub use on_disk::{Job, OnDisk, Workers};
 pub use state::Embedded;
 
 use ringleader_core::group::{Config, Timing};
-use ringleader_core::host::GroupId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::GroupId;
 
 /// The only Raft group of an embedded cluster. A member's replica id equals its node id.
 #[doc(hidden)]

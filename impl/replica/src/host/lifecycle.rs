@@ -13,8 +13,8 @@ use super::start::Opener;
 use super::{Host, Now};
 use crate::limits::FIRST_CAMPAIGNS_MAX;
 use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
-use ringleader_core::host::{AssignRefusal, GroupId, NodeId, PeerList, Registered, Registry};
 use ringleader_core::ids::RequestId;
+use ringleader_protocols::host::{AssignRefusal, GroupId, NodeId, PeerList, Registered, Registry};
 use ringleader_storage::engine::Engine as _;
 use ringleader_storage::store::Store;
 use ringleader_wire::{codec, full_recording};
@@ -29,7 +29,7 @@ const RECORD_LENGTH_MAX: usize = 1 << 16;
 #[derive(Debug)]
 enum Due {
     /// Start the replica with this view, or update its peer list if it is already running.
-    Record(GroupId, u64, ringleader_core::host::Record),
+    Record(GroupId, u64, ringleader_protocols::host::Record),
     /// Allow the records of a removed replica's stream to be trimmed.
     Release(u64),
     Answer(RequestId),

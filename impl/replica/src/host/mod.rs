@@ -63,7 +63,7 @@ pub use action::{Done, HostAction, Task, TaskKind};
 pub use lifecycle::give_up_configured;
 #[doc(hidden)]
 pub use recovery::WriteFilter;
-pub use ringleader_core::host::AssignRefusal;
+pub use ringleader_protocols::host::AssignRefusal;
 #[doc(hidden)]
 pub use start::PROBES;
 pub use start::{HostConfig, JOURNALS, Opener, States};
@@ -81,9 +81,9 @@ use lifecycle::Lifecycle;
 use log_space::LogSpace;
 use recorder::Recorder;
 use ringleader_core::group::Timer;
-use ringleader_core::host::sleep::Sleep;
-use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_protocols::host::sleep::Sleep;
+use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_storage::store::Store;
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::full_recording;

@@ -5,8 +5,8 @@
 //! they arrived. While the window is full, the groups wait and then send in round-robin turns.
 
 use crate::limits::{FULL_WINDOW_PROBE_INTERVAL, INFLIGHT_BYTES_MAX};
-use ringleader_core::host::GroupId;
 use ringleader_core::ids::Tick;
+use ringleader_protocols::host::GroupId;
 use std::collections::BTreeSet;
 
 /// A position in the stream of entries sent to a node, as the total number of bytes sent so far.

@@ -9,7 +9,7 @@ use super::action::HostAction;
 use super::hosted::HostedReplica;
 use crate::state::ReplicatedState;
 use ringleader_core::group::Durable;
-use ringleader_core::host::GroupId;
+use ringleader_protocols::host::GroupId;
 use ringleader_wire::full_recording::{Event, State, Turn, digest};
 use ringleader_wire::packet::Packet;
 use ringleader_wire::record;

@@ -1,13 +1,13 @@
 //! The host's part in recovering a group that has lost its majority. See
-//! [`ringleader_core::recovery`].
+//! [`ringleader_protocols::recovery`].
 
 use super::{Host, Now};
 use crate::action::Event;
 use crate::state::{ReplicatedState, StateError};
-use ringleader_core::host::{GroupId, Member};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_core::recovery::{Force, Survivor};
+use ringleader_protocols::host::{GroupId, Member};
+use ringleader_protocols::recovery::{Force, Survivor};
 use ringleader_wire::Command;
 
 /// A predicate that decides whether a group may accept a write during a recovery.

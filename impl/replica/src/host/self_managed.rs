@@ -3,8 +3,8 @@
 
 use super::{Host, Now};
 use crate::state::{ReplicatedState, StateError};
-use ringleader_core::host::sleep::Sleep;
-use ringleader_core::host::{GroupId, PeerId};
+use ringleader_protocols::host::sleep::Sleep;
+use ringleader_protocols::host::{GroupId, PeerId};
 
 #[doc(hidden)]
 impl<S: ReplicatedState> Host<S> {

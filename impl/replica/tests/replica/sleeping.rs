@@ -3,9 +3,9 @@
 
 use crate::list::{self, Kept, List};
 use ringleader_core::group::{AnnounceCommit, AtElection, Config, Timing, Trim};
-use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::group_commit::write_groups;
 use ringleader_replica::host::{Host, HostAction, HostConfig, Now, States};
 use ringleader_replica::{Event, Outcome, Tuning};

@@ -4,12 +4,12 @@ use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
-use ringleader_frontend::access::Command;
-use ringleader_frontend::reply::access::{
+use ringleader_access::Command;
+use ringleader_access::reply::{
     CreatedKey, CreatedUser, Explanation, Listing, PolicyText, Warnings,
 };
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::process::{print, print_progress};
+use ringleader_system::exit::Failure;
+use ringleader_system::process::{print, print_progress};
 use serde_json::{Value, json};
 use std::io::{self, Read};
 use std::process::ExitCode;

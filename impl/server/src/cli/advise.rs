@@ -4,10 +4,8 @@
 use super::endpoint::{self, Trust};
 use super::key::Key;
 use hyper::Method;
-use ringleader_platform::exit::Failure;
-use ringleader_subsystems::admission::report::{
-    DISTINCT_KEYS_MAX, Report, SourceReport, TrafficReport,
-};
+use ringleader_admission::report::{DISTINCT_KEYS_MAX, Report, SourceReport, TrafficReport};
+use ringleader_system::exit::Failure;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
@@ -344,7 +342,7 @@ fn in_words(all: &[Advice], silent_nodes: &[u64], has_prices: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_subsystems::admission::report::KeyReport;
+    use ringleader_admission::report::KeyReport;
 
     const PRICES: &str = "read_capacity_unit_hour = 0.00013\nwrite_capacity_unit_hour = 0.00065
         million_read_request_units = 0.25\nmillion_write_request_units = 1.25\ntarget_utilization = 1";

@@ -20,7 +20,7 @@ mod verify;
 
 use output::Output;
 use ringleader_item::TableName;
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use std::process::ExitCode;
 
 /// Create, list, verify, copy and restore backups, also those of a lost cluster.
@@ -68,7 +68,7 @@ fn name(text: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
-    ringleader_platform::system::process::create_private_files();
+    ringleader_system::process::create_private_files();
     let is_good = super::serve::runtime()?.block_on(perform(arguments))?;
     Ok(ExitCode::from(u8::from(!is_good)))
 }

@@ -4,9 +4,9 @@ use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
-use ringleader_platform::clock::reply::ClockReport;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::process::print;
+use ringleader_cluster::clock::reply::ClockReport;
+use ringleader_system::exit::Failure;
+use ringleader_system::process::print;
 use std::io;
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,13 +1,13 @@
 //! `ringleader config`: checks a node's configuration and prints it.
 
 use super::join::Joined;
+use ringleader_backup::Backups;
 use ringleader_cluster::store;
-use ringleader_platform::config::Flags;
-use ringleader_platform::config::placement::{JOINED, has_joined};
-use ringleader_platform::config::{Config, tls};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::files;
-use ringleader_subsystems::backup::Backups;
+use ringleader_config::Flags;
+use ringleader_config::placement::{JOINED, has_joined};
+use ringleader_config::{Config, tls};
+use ringleader_system::exit::Failure;
+use ringleader_system::files;
 use std::path::PathBuf;
 
 /// Check a node's configuration and print the settings in effect.

@@ -8,12 +8,12 @@
 
 use super::join::Joined;
 use ringleader_cluster::store;
-use ringleader_core::host::NodeId;
+use ringleader_config::Config;
+use ringleader_config::tls::NodeTls;
 use ringleader_node::founding::node_at;
-use ringleader_platform::config::Config;
-use ringleader_platform::config::tls::NodeTls;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::files;
+use ringleader_protocols::host::NodeId;
+use ringleader_system::exit::Failure;
+use ringleader_system::files;
 
 /// The file in the data directory that records the node's peer address at its last start.
 const FILE: &str = "address.txt";

@@ -15,11 +15,11 @@ pub(super) use memory::Memory;
 
 use super::serve::stop_request;
 use cluster::Cluster;
-use ringleader_platform::config::admission::AdmissionMode;
-use ringleader_platform::config::archive::{Location, NamedBucket, S3};
-use ringleader_platform::config::{ErrorWording, defaults};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::Random;
+use ringleader_config::admission::AdmissionMode;
+use ringleader_config::archive::{Location, NamedBucket, S3};
+use ringleader_config::{ErrorWording, defaults};
+use ringleader_system::Random;
+use ringleader_system::exit::Failure;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
@@ -128,7 +128,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    ringleader_platform::system::process::create_private_files();
+    ringleader_system::process::create_private_files();
     super::serve::run_to_end(dev(arguments))
 }
 

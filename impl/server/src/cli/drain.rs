@@ -5,7 +5,7 @@ use super::key::Key;
 use super::received::reason;
 use hyper::Method;
 use ringleader_frontend::reply::partitions::State;
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use serde_json::json;
 use std::io::{self, Write as _};
 use std::thread;

@@ -6,17 +6,17 @@
 //! converts its store anyway, because all nodes may be starting at the same time.
 
 use super::join::Joined;
+use ringleader_backend::cluster_settings;
 use ringleader_cluster::settings::Report;
 use ringleader_cluster::store;
-use ringleader_core::host::NodeId;
-use ringleader_frontend::node::cluster_settings;
+use ringleader_config::Config;
+use ringleader_config::tls::NodeTls;
+use ringleader_group_state::NodeState;
 use ringleader_node::Node;
-use ringleader_platform::config::Config;
-use ringleader_platform::config::tls::NodeTls;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::task::concurrently;
-use ringleader_platform::system::while_connecting;
-use ringleader_state::NodeState;
+use ringleader_protocols::host::NodeId;
+use ringleader_system::exit::Failure;
+use ringleader_system::task::concurrently;
+use ringleader_system::while_connecting;
 use std::time::Duration;
 use tokio::time::sleep;
 

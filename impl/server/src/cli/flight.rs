@@ -3,10 +3,10 @@
 
 use ringleader_core::machine::{Effect, Input};
 use ringleader_node::CRASH_DUMP_LABEL;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::MasterKeys;
 use ringleader_replica::flight::retell;
 use ringleader_storage::encryption::KeyId;
+use ringleader_system::MasterKeys;
+use ringleader_system::exit::Failure;
 use ringleader_wire::recording::{self, Recording, Replicated};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};

@@ -6,20 +6,20 @@
 //! with an empty directory.
 
 use super::{endpoint, first_key};
+use ringleader_backend::cluster_settings;
 use ringleader_cluster::control::messages::{Request, Response};
 use ringleader_cluster::control::{self, Registry};
 use ringleader_cluster::store;
-use ringleader_core::control::Refusal;
-use ringleader_core::host::NodeId;
-use ringleader_frontend::node::cluster_settings;
+use ringleader_config::placement::JOINED as FILE;
+use ringleader_config::tls::NodeTls;
+use ringleader_config::{Config, Replica};
+use ringleader_group_state::NodeState;
 use ringleader_node::{Cluster, LocalBoxFuture, Node, PeerTls};
-use ringleader_platform::config::placement::JOINED as FILE;
-use ringleader_platform::config::tls::NodeTls;
-use ringleader_platform::config::{Config, Replica};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::files;
-use ringleader_platform::system::task::spawn;
-use ringleader_state::NodeState;
+use ringleader_protocols::control::Refusal;
+use ringleader_protocols::host::NodeId;
+use ringleader_system::exit::Failure;
+use ringleader_system::files;
+use ringleader_system::task::spawn;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -285,8 +285,7 @@ mod tests {
     #[test]
     fn the_stored_form_of_version_1_is_read() {
         let joined: Joined =
-            toml::from_str(include_str!("../../../service/platform/src/config/joined-v1.toml"))
-                .unwrap();
+            toml::from_str(include_str!("../../../internal/config/src/joined-v1.toml")).unwrap();
         assert_eq!((joined.node, joined.groups), (64, 1));
         assert_eq!(joined.cluster, "5a2464e597624697244421b63d8199c6");
         assert_eq!(joined.peers, [(0, "127.0.0.1:27411".to_owned())]);

@@ -1,9 +1,9 @@
 //! The access key with which a subcommand signs an administrative request.
 
 use super::endpoint::Signer;
+use ringleader_auth::credentials::{Credentials, Secret};
 use ringleader_frontend::reply::status::StatusDocument;
-use ringleader_platform::auth::credentials::{Credentials, Secret};
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use std::env;
 use std::path::PathBuf;
 

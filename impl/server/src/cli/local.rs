@@ -12,8 +12,8 @@ use super::serve::{run_to_end, stop_request};
 use database::Settings;
 use databases::Databases;
 use ringleader_api::ApiError;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::process::{self, print};
+use ringleader_system::exit::Failure;
+use ringleader_system::process::{self, print};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -182,7 +182,7 @@ async fn local(arguments: &Arguments) -> Result<(), Failure> {
     let running_max = (descriptors / 2 / DESCRIPTORS_PER_DATABASE).clamp(1, RUNNING_MAX);
     let left = descriptors.saturating_sub(running_max * DESCRIPTORS_PER_DATABASE);
     let connections =
-        (left / DESCRIPTORS_PER_CONNECTION).max(ringleader_platform::limits::CONNECTIONS_MIN);
+        (left / DESCRIPTORS_PER_CONNECTION).max(ringleader_system::limits::CONNECTIONS_MIN);
     let (origins, is_in_memory) = (origins(&arguments.cors)?, arguments.in_memory);
     let settings = Settings { origins, is_in_memory, ttl_delay: arguments.ttl_delay, connections };
     let databases = Rc::new(Databases::new(directory, arguments.shared_db, running_max, settings)?);
@@ -233,7 +233,7 @@ fn origins(cors: &[String]) -> Result<Vec<String>, Failure> {
         let schemes: &[&str] =
             if given == "*" || given.contains("://") { &[""] } else { &["http://", "https://"] };
         for origin in schemes.iter().map(|it| format!("{it}{given}")) {
-            if !ringleader_platform::config::is_origin(&origin) {
+            if !ringleader_config::is_origin(&origin) {
                 return Err(Failure::Configuration(format!(
                     "-cors: {given:?} is not *, a domain or SCHEME://HOST with an optional port"
                 )));

@@ -1,7 +1,7 @@
 //! Parses the JSON documents that nodes send into the types of their replies.
 
-use ringleader_platform::exit::Failure;
-use ringleader_platform::reply::Refused;
+use ringleader_cluster::reply::Refused;
+use ringleader_system::exit::Failure;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -49,8 +49,8 @@ pub(super) fn overlay(document: &mut Value, changes: &impl Serialize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringleader_backup::reply::{JobProgress, JobState};
     use ringleader_frontend::reply::status::{ReplicaRole, StatusDocument};
-    use ringleader_subsystems::backup::reply::{JobProgress, JobState};
 
     #[test]
     fn the_status_of_another_release_is_readable_and_is_passed_on() {

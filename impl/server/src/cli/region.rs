@@ -5,10 +5,10 @@ use super::key::Key;
 use super::received::{Received, reason};
 use super::status::{REGIONS, region_lines, regions};
 use hyper::Method;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::process::print;
-use ringleader_subsystems::global::reply::{RegionLag, RegionReport};
-use ringleader_subsystems::health::reply::{HealthReport, Liveness};
+use ringleader_global::reply::{RegionLag, RegionReport};
+use ringleader_health::reply::{HealthReport, Liveness};
+use ringleader_system::exit::Failure;
+use ringleader_system::process::print;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long the backlog must stay empty. A server takes writes until it learns of the evacuation.
-const QUIET: Duration = ringleader_subsystems::global::SWITCH_DELAY_MAX;
+const QUIET: Duration = ringleader_global::SWITCH_DELAY_MAX;
 
 /// Show the replication of global tables, or cut, evacuate or restore a region.
 #[derive(Debug, clap::Args)]

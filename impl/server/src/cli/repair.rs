@@ -8,28 +8,26 @@ use super::discard::{self, Need};
 use super::first_key;
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
+use ringleader_backend::{cluster_settings, epoch};
 use ringleader_cluster::control::Registry;
 use ringleader_cluster::store::{self, Renewal, Store};
+use ringleader_config::Config;
+use ringleader_config::Flags;
+use ringleader_config::origin::FOUNDED;
+use ringleader_config::tls::NodeTls;
 use ringleader_core::group::SnapshotMark;
-use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
-use ringleader_frontend::node::{cluster_settings, epoch};
+use ringleader_group_state::NodeState;
 use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
 use ringleader_node::{Cluster, Node, PeerTls};
-use ringleader_platform::config::Config;
-use ringleader_platform::config::Flags;
-use ringleader_platform::config::origin::FOUNDED;
-use ringleader_platform::config::tls::NodeTls;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::limits::SNAPSHOT_PART_BYTES;
-use ringleader_platform::system::process::{
-    ReturnToOwner, create_private_files, print, print_progress,
-};
-use ringleader_platform::system::{Listener, Random, files, while_connecting};
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::group_commit::write_group;
 use ringleader_replica::host::give_up_configured;
 use ringleader_replica::repair::{restore, restore_log};
-use ringleader_state::NodeState;
+use ringleader_system::exit::Failure;
+use ringleader_system::limits::SNAPSHOT_PART_BYTES;
+use ringleader_system::process::{ReturnToOwner, create_private_files, print, print_progress};
+use ringleader_system::{Listener, Random, files, while_connecting};
 use ringleader_wire::cluster::{FeatureLevel, Identity, Rejection};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::cell::OnceCell;
@@ -264,7 +262,9 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     }
     print(&format!("node {id} is repaired: start it without --bootstrap"));
     let nodes = peers.control.get().map(Registry::nodes).unwrap_or_default();
-    if nodes.iter().any(|it| it.id == id && it.state != ringleader_core::control::NodeState::Active)
+    if nodes
+        .iter()
+        .any(|it| it.id == id && it.state != ringleader_protocols::control::NodeState::Active)
     {
         print(&format!(
             "it was drained, so it gets replicas only after `ringleader drain --cancel --node {id}`"
@@ -313,7 +313,7 @@ impl Peers<'_> {
                 // Store the control plane's list of nodes, because none of the nodes in the
                 // configuration may still exist.
                 self.control.get().inspect(|it| it.copy_to(&store.shared));
-                store.shared.set_record(ringleader_subsystems::health::NEW_STORE, Some(&[]));
+                store.shared.set_record(ringleader_health::NEW_STORE, Some(&[]));
                 store.shared.flush().map_err(|it| failed(&it))?;
             }
         }

@@ -5,15 +5,16 @@ use super::serve::{StopRequest, bind, runtime, stop_request};
 use super::waiting::refusing_clients;
 use figment::Figment;
 use figment::providers::Format;
-use ringleader_frontend::node::cluster_settings::{self, SharedSettings};
-use ringleader_frontend::{frontend, node};
+use ringleader_backend as node;
+use ringleader_backend::cluster_settings::{self, SharedSettings};
+use ringleader_config::tls::ApiTls;
+use ringleader_config::toml_format::Toml;
+use ringleader_config::{Config, RouterFlags, cache};
+use ringleader_frontend as frontend;
+use ringleader_group_state::NodeState;
 use ringleader_node::Node;
-use ringleader_platform::config::tls::ApiTls;
-use ringleader_platform::config::toml_format::Toml;
-use ringleader_platform::config::{Config, RouterFlags, cache};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::{files, process};
-use ringleader_state::NodeState;
+use ringleader_system::exit::Failure;
+use ringleader_system::{files, process};
 use ringleader_wire::cluster::FeatureLevel;
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
@@ -79,9 +80,8 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
     let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
     let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
-    let settings: RouterFlags = merged
-        .extract()
-        .map_err(|error| unusable(&ringleader_platform::config::one_line(error)))?;
+    let settings: RouterFlags =
+        merged.extract().map_err(|error| unusable(&ringleader_config::one_line(error)))?;
     let seeds = settings.join.clone();
     if seeds.is_empty() {
         return Err(unusable(&"join: name the peer address of at least one node"));
@@ -134,7 +134,7 @@ pub(super) async fn route(
 }
 
 /// Returns a function that loads and checks the configuration as the router's next start would.
-fn next_start(arguments: &Arguments, running: &Config) -> ringleader_subsystems::health::Load {
+fn next_start(arguments: &Arguments, running: &Config) -> ringleader_health::Load {
     let (arguments, running) = (arguments.clone(), running.clone());
     let is_piped = super::serve::is_piped(arguments.config.as_deref());
     std::sync::Arc::new(move || {

@@ -3,8 +3,8 @@
 use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::parsed;
-use ringleader_platform::exit::Failure;
-use ringleader_subsystems::health::reply::SafeToStop;
+use ringleader_health::reply::SafeToStop;
+use ringleader_system::exit::Failure;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::thread;

@@ -5,21 +5,22 @@ use super::copies;
 use super::rejoin::{Forgotten, contradicted};
 use super::waiting::refusing_clients;
 use super::{first_key, init, join};
+use ringleader_backend as node;
 use ringleader_cluster::store::{Start, Store};
 use ringleader_cluster::{recovery, store};
-use ringleader_core::host::NodeId;
-use ringleader_frontend::{frontend, node};
+use ringleader_config::Flags;
+use ringleader_config::address::Address;
+use ringleader_config::{Config, tls};
+use ringleader_frontend as frontend;
+use ringleader_group_state::NodeState;
+use ringleader_health::Load;
 use ringleader_node::{LocalBoxFuture, Node};
-use ringleader_platform::config::Flags;
-use ringleader_platform::config::address::Address;
-use ringleader_platform::config::{Config, tls};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::faults::Injected;
-use ringleader_platform::system::task::{spawn, spawn_until_stopped};
-use ringleader_platform::system::{Listener, files, process};
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::flight::Replay;
-use ringleader_state::NodeState;
-use ringleader_subsystems::health::Load;
+use ringleader_system::exit::Failure;
+use ringleader_system::faults::Injected;
+use ringleader_system::task::{spawn, spawn_until_stopped};
+use ringleader_system::{Listener, files, process};
 use std::convert::Infallible;
 use std::mem::ManuallyDrop;
 use std::os::unix::process::CommandExt as _;
@@ -216,7 +217,7 @@ pub(super) async fn serve(
         store::runs::renew(
             &config.data_dir,
             &config.data_dir,
-            ringleader_platform::clock::unix_ms(),
+            ringleader_cluster::clock::unix_ms(),
         )?;
     }
     let start = if is_first || founds { Start::First } else { Start::Again };

@@ -6,8 +6,8 @@ use super::received::{parsed, reason};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ringleader_cluster::settings::reply::SettingsReport;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::process::print;
+use ringleader_system::exit::Failure;
+use ringleader_system::process::print;
 use std::io;
 use std::time::Duration;
 

@@ -6,16 +6,16 @@
 pub use ringleader_archive::bucket::{
     Bucket, Error as BucketError, Opener, Reply, substitute_buckets,
 };
-pub use ringleader_platform::exit::Failure;
+pub use ringleader_system::exit::Failure;
 
 use super::{backup, init, repair, router, serve};
+use ringleader_auth::credentials::Secret;
+use ringleader_auth::signature;
+use ringleader_config::Flags;
+use ringleader_group_state::NodeState;
 use ringleader_node::{LocalBoxFuture, Node};
-use ringleader_platform::auth::credentials::Secret;
-use ringleader_platform::auth::signature;
-use ringleader_platform::config::Flags;
-use ringleader_platform::limits::CONNECTIONS_MAX;
-use ringleader_platform::system::with_variable;
-use ringleader_state::NodeState;
+use ringleader_system::limits::CONNECTIONS_MAX;
+use ringleader_system::with_variable;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -141,7 +141,7 @@ pub fn signed_headers_in(
     (key, secret): (&str, &str),
     unix_s: u64,
 ) -> Option<Vec<(String, String)>> {
-    let region = region.map_or_else(ringleader_platform::config::defaults::region, str::to_owned);
+    let region = region.map_or_else(ringleader_config::defaults::region, str::to_owned);
     let request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
     let (mut request, ()) = headers
         .iter()

@@ -20,7 +20,7 @@ mod tests;
 
 use join::Join;
 use report::{Report, Verdict};
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use ringleader_wire::full_recording::{EXTENSION, Header, Reader};
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -4,7 +4,7 @@
 //! wait would run requests that their clients have abandoned. For example, an old `DeleteTable`
 //! could delete a table that has since been created again.
 
-use ringleader_platform::system::Listener;
+use ringleader_system::Listener;
 use std::time::Duration;
 use tokio::time::sleep;
 

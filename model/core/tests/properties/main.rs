@@ -1,13 +1,6 @@
-//! Property tests of the core's machines, with more parts, nodes and steps than a model can explore.
+//! Tests that drive whole Raft groups.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod allocations;
-mod clock;
 mod cluster;
-mod control;
-mod dynamo;
-mod host;
-mod recovery;
-mod resend;
-mod transaction;

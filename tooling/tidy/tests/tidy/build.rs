@@ -8,12 +8,13 @@ use std::process::Command;
 
 /// The packages that do not depend on `ringleader-features`. They build with few third-party crates or none, and
 /// somebody who tests only one of them should not have to compile the server's.
-const STAND_ALONE: [&str; 6] = [
+const STAND_ALONE: [&str; 7] = [
     "ringleader-core",
-    "ringleader-handoff",
+    "ringleader-protocols",
+    "ringleader-mailbox",
     "ringleader-launcher",
     "ringleader-lincheck",
-    "ringleader-specs",
+    "ringleader-database-models",
     "ringleader-trace",
 ];
 
@@ -120,19 +121,4 @@ fn no_crate_is_too_large() {
     assert!(lines["model/core"] > 0);
     lines.retain(|_, count| *count > CODE_LINES_MAX);
     assert!(lines.is_empty(), "split these crates: {lines:?}");
-}
-
-#[test]
-fn the_released_packages_are_outside_the_workspace_and_still_at_their_released_paths() {
-    let metadata = metadata();
-    for (path, name) in [("impl/sim", "ringleader-sim"), ("model/checker", "ringleader-checker")] {
-        assert!(
-            metadata.packages.iter().all(|it| it.name.as_str() != name),
-            "the daily build has {name}"
-        );
-        let manifest =
-            std::fs::read_to_string(root().join(path).join("Cargo.toml")).expect("a manifest");
-        let manifest: toml::Table = manifest.parse().expect("the manifest is TOML");
-        assert_eq!(manifest["package"]["name"].as_str(), Some(name));
-    }
 }

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 /// Every alias that the documentation names, and the program behind it.
 const PROMISED: [(&str, &str, &str); 8] = [
     ("model", "ringleader-catalog", "model"),
-    ("sim", "ringleader-simulator", "simulate"),
-    ("sim-dynamo", "ringleader-simulator", "simulate-dynamo"),
+    ("sim", "ringleader-sim", "simulate"),
+    ("sim-dynamo", "ringleader-sim", "simulate-dynamo"),
     ("lincheck", "ringleader-lincheck", "lincheck"),
     ("ringleader", "ringleader", "ringleader"),
     ("jepsen", "jepsen-harness", "jepsen"),

@@ -15,30 +15,26 @@ struct Rule {
 }
 
 const CORE: &str = "ringleader-core";
+const PROTOCOLS: &str = "ringleader-protocols";
 const TRACE: &str = "ringleader-trace";
 const ENGINE: &str = "ringleader-engine";
 const WORLD: &str = "ringleader-world";
-const SPECS: &str = "ringleader-specs";
-const CHECKER: &str = "ringleader-catalog";
+const DATABASE_MODELS: &str = "ringleader-database-models";
+const CATALOG: &str = "ringleader-catalog";
 const PROOF: &str = "ringleader-proof";
 const WIRE: &str = "ringleader-wire";
 const STORAGE: &str = "ringleader-storage";
 const ITEM: &str = "ringleader-item";
 const TABLE: &str = "ringleader-table";
 const REPLICA: &str = "ringleader-replica";
-const STATE: &str = "ringleader-state";
+const GROUP_STATE: &str = "ringleader-group-state";
 const DYNAMO: &str = "ringleader-dynamo";
-const SIM: &str = "ringleader-simulator";
+const SIM: &str = "ringleader-sim";
 const MAELSTROM: &str = "ringleader-maelstrom";
-const HANDOFF: &str = "ringleader-handoff";
+const MAILBOX: &str = "ringleader-mailbox";
 const NODE: &str = "ringleader-node";
 const API: &str = "ringleader-api";
 const CLIENT: &str = "ringleader-client";
-const PLATFORM: &str = "ringleader-platform";
-const ARCHIVE: &str = "ringleader-archive";
-const CLUSTER: &str = "ringleader-cluster";
-const SUBSYSTEMS: &str = "ringleader-subsystems";
-const FRONTEND: &str = "ringleader-frontend";
 const SERVER: &str = "ringleader";
 const LINCHECK: &str = "ringleader-lincheck";
 const FEATURES: &str = "ringleader-features";
@@ -50,6 +46,7 @@ const RULES: &[Rule] = &[
     Rule { package: FEATURES, imports: &[], never: &[] },
     Rule { package: "ringleader-tidy", imports: &[], never: &[] },
     Rule { package: CORE, imports: &[], never: &["tokio", "rand", "getrandom"] },
+    Rule { package: PROTOCOLS, imports: &[CORE], never: &["tokio", "rand", "getrandom"] },
     // An oracle that shares code with the accused proves little.
     Rule { package: LINCHECK, imports: &[], never: &["tokio"] },
     Rule { package: TRACE, imports: &[CORE], never: &["tokio"] },
@@ -57,127 +54,154 @@ const RULES: &[Rule] = &[
     Rule { package: ENGINE, imports: &[TRACE], never: &["tokio", CORE] },
     Rule { package: WORLD, imports: &[CORE, TRACE, ENGINE], never: &["tokio"] },
     Rule { package: "ringleader-gallery", imports: &[ENGINE, WORLD], never: &["tokio"] },
-    Rule { package: SPECS, imports: &[CORE, ENGINE, LINCHECK], never: &["tokio"] },
     Rule {
-        package: CHECKER,
-        imports: &[CORE, TRACE, ENGINE, WORLD, SPECS, LINCHECK],
+        package: DATABASE_MODELS,
+        imports: &[CORE, PROTOCOLS, ENGINE, LINCHECK],
+        never: &["tokio"],
+    },
+    Rule {
+        package: CATALOG,
+        imports: &[CORE, PROTOCOLS, TRACE, ENGINE, WORLD, DATABASE_MODELS, LINCHECK],
         never: &["tokio"],
     },
     Rule { package: PROOF, imports: &[], never: &["tokio"] },
     // It needs the wire format only to read the recordings of a cluster.
     Rule {
         package: "ringleader-refinement",
-        imports: &[CORE, ENGINE, WORLD, SPECS, CHECKER, PROOF, WIRE],
+        imports: &[CORE, PROTOCOLS, ENGINE, WORLD, DATABASE_MODELS, CATALOG, PROOF, WIRE],
         never: &["tokio"],
     },
-    Rule { package: WIRE, imports: &[CORE], never: &["tokio"] },
+    Rule { package: WIRE, imports: &[CORE, PROTOCOLS], never: &["tokio"] },
     Rule { package: STORAGE, imports: &[CORE], never: &["tokio", "bincode"] },
-    Rule { package: ITEM, imports: &[CORE], never: &IO },
-    Rule { package: TABLE, imports: &[CORE, STORAGE, ITEM], never: &["tokio", API] },
-    Rule { package: REPLICA, imports: &[CORE, TRACE, WIRE, STORAGE], never: &["tokio", TABLE] },
+    Rule { package: ITEM, imports: &[CORE, PROTOCOLS], never: &IO },
+    Rule { package: TABLE, imports: &[CORE, PROTOCOLS, STORAGE, ITEM], never: &["tokio", API] },
     Rule {
-        package: STATE,
-        imports: &[CORE, WIRE, STORAGE, ITEM, TABLE, REPLICA],
+        package: REPLICA,
+        imports: &[CORE, PROTOCOLS, TRACE, WIRE, STORAGE],
+        never: &["tokio", TABLE],
+    },
+    Rule {
+        package: GROUP_STATE,
+        imports: &[CORE, PROTOCOLS, WIRE, STORAGE, ITEM, TABLE, REPLICA],
         never: &["tokio"],
     },
-    Rule { package: DYNAMO, imports: &[CORE, STORAGE], never: &["tokio"] },
+    Rule { package: DYNAMO, imports: &[CORE, PROTOCOLS, STORAGE], never: &["tokio"] },
     Rule {
         package: SIM,
         imports: &[
-            CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, DYNAMO, LINCHECK, NODE, API,
+            CORE,
+            PROTOCOLS,
+            TRACE,
+            WIRE,
+            STORAGE,
+            REPLICA,
+            GROUP_STATE,
+            TABLE,
+            ITEM,
+            DYNAMO,
+            LINCHECK,
+            NODE,
+            API,
             SERVER,
         ],
-        never: &[CHECKER, "stateright"],
+        never: &[CATALOG, "stateright"],
     },
     // Shows that the core needs nothing else.
     Rule { package: MAELSTROM, imports: &[CORE], never: &["tokio"] },
-    Rule { package: HANDOFF, imports: &[], never: &["tokio"] },
+    Rule { package: MAILBOX, imports: &[], never: &["tokio"] },
     Rule {
         package: NODE,
-        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, HANDOFF],
+        imports: &[CORE, PROTOCOLS, TRACE, WIRE, STORAGE, REPLICA, MAILBOX],
         never: &[TABLE, API, "stateright"],
     },
-    Rule { package: API, imports: &[CORE, ITEM], never: &IO },
+    Rule { package: API, imports: &[CORE, PROTOCOLS, ITEM], never: &IO },
     Rule { package: CLIENT, imports: &[API, ITEM, WIRE], never: &[STORAGE, NODE, SERVER] },
-    Rule {
-        package: PLATFORM,
-        imports: &[API, CLIENT, CORE, ITEM, NODE, REPLICA, STATE, STORAGE, WIRE],
-        never: &CHECKS,
-    },
-    Rule {
-        package: ARCHIVE,
-        imports: &[API, CORE, ITEM, NODE, PLATFORM, STORAGE, TABLE, WIRE],
-        never: &CHECKS,
-    },
-    Rule {
-        package: CLUSTER,
-        imports: &[API, CORE, DYNAMO, ITEM, NODE, PLATFORM, REPLICA, STATE, STORAGE, TABLE, WIRE],
-        never: &CHECKS,
-    },
-    Rule {
-        package: SUBSYSTEMS,
-        imports: &[
-            API, ARCHIVE, CLIENT, CLUSTER, CORE, DYNAMO, ITEM, NODE, PLATFORM, REPLICA, STATE,
-            STORAGE, TABLE, WIRE,
-        ],
-        never: &CHECKS,
-    },
-    Rule {
-        package: FRONTEND,
-        imports: &[
-            API, ARCHIVE, CLUSTER, CORE, HANDOFF, ITEM, NODE, PLATFORM, REPLICA, STATE, STORAGE,
-            SUBSYSTEMS, TABLE, WIRE,
-        ],
-        never: &CHECKS,
-    },
-    Rule {
-        package: SERVER,
-        imports: &[
-            API, ARCHIVE, CLIENT, CLUSTER, CORE, DYNAMO, FRONTEND, ITEM, NODE, PLATFORM, REPLICA,
-            STATE, STORAGE, SUBSYSTEMS, WIRE,
-        ],
-        never: &CHECKS,
-    },
     Rule {
         package: HARNESS,
         imports: &[CLIENT, LINCHECK],
         // The client brings the core with it, whose types are in the frames of the native protocol.
-        never: &[CHECKER, SERVER, NODE, REPLICA, STORAGE, TABLE],
+        never: &[CATALOG, SERVER, NODE, REPLICA, STORAGE, TABLE],
     },
 ];
 
+/// The crates of the server, from the lowest layer to the highest. Each may import those before it, and the
+/// [`FOUNDATIONS`].
+pub(crate) const SERVER_CRATES: [&str; 17] = [
+    "ringleader-system",
+    "ringleader-auth",
+    "ringleader-metrics",
+    "ringleader-config",
+    "ringleader-archive",
+    "ringleader-cluster",
+    "ringleader-admission",
+    "ringleader-kv",
+    "ringleader-backup",
+    "ringleader-global",
+    "ringleader-health",
+    "ringleader-check",
+    "ringleader-access",
+    "ringleader-cache",
+    "ringleader-backend",
+    "ringleader-frontend",
+    SERVER,
+];
+
+/// The crates on which the server is built.
+const FOUNDATIONS: [&str; 13] = [
+    API,
+    CLIENT,
+    CORE,
+    DYNAMO,
+    GROUP_STATE,
+    ITEM,
+    MAILBOX,
+    NODE,
+    PROTOCOLS,
+    REPLICA,
+    STORAGE,
+    TABLE,
+    WIRE,
+];
+
 /// The packages that check the server, which no crate of the server may reach.
-const CHECKS: [&str; 4] = [CHECKER, LINCHECK, SIM, "stateright"];
+const CHECKS: [&str; 4] = [CATALOG, LINCHECK, SIM, "stateright"];
 
 /// What a package brings in that reads files, opens sockets or waits.
 const IO: [&str; 6] = ["tokio", "mio", "socket2", "hyper", "redb", STORAGE];
 
-/// The only packages with an event loop: the node, who listens, who dials and who simulates them. The machines, their
-/// interpreter, the storage and the checkers run without one.
-const MAY_REACH_TOKIO: [&str; 10] =
-    [NODE, PLATFORM, ARCHIVE, CLUSTER, SUBSYSTEMS, FRONTEND, SERVER, CLIENT, HARNESS, SIM];
+/// The only packages outside the server that have an event loop. The machines, their interpreter, the storage and the
+/// checkers run without one.
+const MAY_REACH_TOKIO: [&str; 4] = [NODE, CLIENT, HARNESS, SIM];
+
+/// Returns what a package may import, and what it must never reach.
+fn rule_of(package: &str) -> Option<(Vec<&'static str>, Vec<&'static str>)> {
+    if let Some(layer) = SERVER_CRATES.iter().position(|it| *it == package) {
+        return Some(([&FOUNDATIONS, &SERVER_CRATES[..layer]].concat(), CHECKS.into()));
+    }
+    let rule = RULES.iter().find(|rule| rule.package == package)?;
+    let tokio = (!MAY_REACH_TOKIO.contains(&package)).then_some("tokio");
+    Some((rule.imports.into(), rule.never.iter().copied().chain(tokio).collect()))
+}
 
 fn complaints(graph: &Graph) -> Vec<String> {
     let mut found = Vec::new();
     for package in &graph.ours {
-        let Some(rule) = RULES.iter().find(|rule| rule.package == package) else {
+        let Some((imports, never)) = rule_of(package) else {
             found.push(format!("{package} is not in the import table"));
             continue;
         };
         let direct = graph.needs.get(package).into_iter().flatten();
         for import in direct.filter(|it| graph.ours.contains(*it)) {
-            if !rule.imports.contains(&import.as_str()) {
+            if !imports.contains(&import.as_str()) {
                 found.push(format!("{package} must not import {import}"));
             }
         }
         // That package names every third-party crate, and contains no code.
-        if rule.package == FEATURES {
+        if package == FEATURES {
             continue;
         }
         let reached = graph.reached_from(package);
-        let no_tokio = !MAY_REACH_TOKIO.contains(&rule.package);
-        let never = rule.never.iter().chain(no_tokio.then_some(&"tokio"));
-        for name in never.copied().collect::<BTreeSet<&str>>() {
+        for name in BTreeSet::from_iter(never) {
             if let Some(through) = reached.get(name) {
                 found
                     .push(format!("{package} must never reach {name}, but does through {through}"));
@@ -242,6 +266,8 @@ fn a_new_edge_is_noticed() {
         )),
         "ringleader-core must not import ringleader-wire",
     );
+    let upward = Graph::parse("ringleader-config -> ringleader-cluster\n ringleader-cluster ->");
+    assert_one(&complaints(&upward), "ringleader-config must not import ringleader-cluster");
     assert_one(&complaints(&Graph::parse("ringleader-new ->")), "not in the import table");
 }
 

@@ -2,6 +2,7 @@
 //! no cycle. Tests may import anything.
 
 use crate::checkout::{File, files};
+use crate::imports::SERVER_CRATES;
 use crate::{assert_none, assert_one};
 
 /// A source folder and its top-level modules, from the highest layer to the lowest.
@@ -10,39 +11,20 @@ struct Layers {
     rows: &'static [&'static [&'static str]],
 }
 
-const PLATFORM: Layers = Layers {
-    folder: "impl/service/platform/src/",
-    rows: &[
-        &["clock", "config"],
-        &["metrics"],
-        &["auth", "faults", "workers"],
-        &["system"],
-        &["exit", "limits", "peer_service", "reply"],
-    ],
-};
-
 const CLUSTER: Layers = Layers {
-    folder: "impl/service/cluster/src/",
+    folder: "impl/internal/cluster/src/",
     rows: &[
         &["recovery", "rotation", "settings"],
         &["service"],
         &["router"],
         &["control", "store"],
+        &["clock"],
+        &["peer_service", "reply"],
     ],
 };
 
-const SUBSYSTEMS: Layers = Layers {
-    folder: "impl/service/subsystems/src/",
-    rows: &[&["check"], &["backup", "global", "health"], &["admission", "kv"]],
-};
-
-const FRONTEND: Layers = Layers {
-    folder: "impl/service/frontend/src/",
-    rows: &[&["node"], &["frontend"], &["cache"], &["access"], &["audit", "policy", "reply"]],
-};
-
 const TABLE: Layers = Layers {
-    folder: "impl/table/src/",
+    folder: "impl/internal/table/src/",
     rows: &[
         &["compat"],
         &["tables"],
@@ -61,7 +43,7 @@ const TABLE: Layers = Layers {
 
 /// The simulations stand above the parts that they share.
 const SIMULATOR: Layers = Layers {
-    folder: "impl/simulator/src/",
+    folder: "impl/sim/src/",
     rows: &[
         &["command", "hosts"],
         &["admission", "dynamo", "embed", "machine", "server"],
@@ -71,16 +53,12 @@ const SIMULATOR: Layers = Layers {
     ],
 };
 
-/// The source folders of the code that a simulated process runs.
-const SIMULATED: [&str; 7] = [
-    "impl/node/src/",
-    "impl/server/src/",
-    "impl/service/archive/src/",
-    PLATFORM.folder,
-    CLUSTER.folder,
-    SUBSYSTEMS.folder,
-    FRONTEND.folder,
-];
+/// Returns the source folders of the code that a simulated process runs.
+fn simulated_folders() -> Vec<String> {
+    let internal = SERVER_CRATES.iter().filter_map(|it| it.strip_prefix("ringleader-"));
+    let others = ["impl/node/src/", "impl/server/src/"].map(str::to_owned);
+    internal.map(|it| format!("impl/internal/{it}/src/")).chain(others).collect()
+}
 
 /// What a simulation cannot replace or repeat.
 const ENVIRONMENT: [&str; 12] = [
@@ -99,15 +77,15 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 29] = [
+const OUTSIDE_THE_SIMULATION: [&str; 28] = [
     "impl/node/src/driver/crash_dump.rs",
     "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",
     "impl/node/src/embed/",
     "impl/node/src/machine.rs",
     "impl/node/src/system/",
-    "impl/service/archive/src/object_store",
-    "impl/service/archive/src/pages.rs",
+    "impl/internal/archive/src/object_store",
+    "impl/internal/archive/src/pages.rs",
     "impl/node/src/wal/writer.rs",
     "impl/server/src/cli/access.rs",
     "impl/server/src/cli/advise.rs",
@@ -124,38 +102,36 @@ const OUTSIDE_THE_SIMULATION: [&str; 29] = [
     "impl/server/src/cli/safe_to_stop.rs",
     "impl/server/src/cli/status.rs",
     "impl/server/src/cli/validate",
-    "impl/service/platform/src/config/fuzz.rs",
-    "impl/service/platform/src/config/reference.rs",
-    "impl/service/platform/src/config/tls",
-    "impl/service/platform/src/faults.rs",
-    "impl/service/platform/src/system",
+    "impl/internal/config/src/fuzz.rs",
+    "impl/internal/config/src/reference.rs",
+    "impl/internal/config/src/tls",
+    "impl/internal/system/src",
 ];
 
-/// A file below the crate's root: the path of its module, and its code without comments and unit tests.
+/// A source file: the path of its module, and its code without comments and unit tests.
 struct Module<'a> {
     file: &'a str,
     path: Vec<&'a str>,
     code: String,
 }
 
-impl Layers {
-    fn modules<'a>(&self, files: &'a [File]) -> impl Iterator<Item = Module<'a>> {
-        files.iter().filter_map(|file| {
-            let path = file.path.strip_prefix(self.folder)?.strip_suffix(".rs")?;
-            let path: Vec<_> = path.trim_end_matches("/mod").split('/').collect();
-            let code = file.text.split("#[cfg(test)]\nmod tests {").next()?.lines();
-            let code = code.filter(|line| !line.trim_start().starts_with("//"));
-            let code = code.collect::<Vec<_>>().join("\n");
-            let is_exempt =
-                matches!(path[..], ["lib" | "main"] | ["bin", ..]) || path.contains(&"tests");
-            (!is_exempt).then_some(Module { file: &file.path, path, code })
-        })
-    }
+fn modules<'a>(folder: &str, files: &'a [File]) -> impl Iterator<Item = Module<'a>> {
+    files.iter().filter_map(move |file| {
+        let path = file.path.strip_prefix(folder)?.strip_suffix(".rs")?;
+        let path: Vec<_> = path.trim_end_matches("/mod").split('/').collect();
+        let code = file.text.split("#[cfg(test)]\nmod tests {").next()?.lines();
+        let code = code.filter(|line| !line.trim_start().starts_with("//"));
+        let code = code.collect::<Vec<_>>().join("\n");
+        let is_exempt = matches!(path[..], ["main"] | ["bin", ..]) || path.contains(&"tests");
+        (!is_exempt).then_some(Module { file: &file.path, path, code })
+    })
+}
 
+impl Layers {
     fn complaints(&self, files: &[File]) -> Vec<String> {
         let row = |name: &str| self.rows.iter().position(|row| row.contains(&name));
         let mut found = Vec::new();
-        for module in self.modules(files) {
+        for module in modules(self.folder, files).filter(|it| it.path != ["lib"]) {
             let (file, top) = (module.file, module.path[0]);
             let Some(own) = row(top) else {
                 found.push(format!("{file}: `{top}` is in no layer"));
@@ -202,8 +178,8 @@ fn first_segments(text: &str) -> Vec<&str> {
 
 fn complaints_about_environment(files: &[File]) -> Vec<String> {
     let mut found = Vec::new();
-    let folders = SIMULATED.map(|folder| Layers { folder, rows: &[] });
-    for Module { file, code, .. } in folders.iter().flat_map(|it| it.modules(files)) {
+    let folders = simulated_folders();
+    for Module { file, code, .. } in folders.iter().flat_map(|it| modules(it, files)) {
         if OUTSIDE_THE_SIMULATION.iter().any(|it| file.starts_with(it)) {
             continue;
         }
@@ -218,15 +194,13 @@ fn complaints_about_environment(files: &[File]) -> Vec<String> {
 
 fn assert_layered(layers: &Layers) {
     let files = files();
-    assert!(layers.modules(&files).any(|it| it.imports().any(|name| name != it.path[0])));
+    assert!(modules(layers.folder, &files).any(|it| it.imports().any(|name| name != it.path[0])));
     assert_none(&layers.complaints(&files));
 }
 
 #[test]
-fn the_modules_of_the_server_import_only_from_lower_layers() {
-    for layers in [PLATFORM, CLUSTER, SUBSYSTEMS, FRONTEND] {
-        assert_layered(&layers);
-    }
+fn the_modules_of_the_cluster_import_only_from_lower_layers() {
+    assert_layered(&CLUSTER);
 }
 
 #[test]
@@ -242,7 +216,7 @@ fn the_modules_of_the_simulator_import_only_from_lower_layers() {
 #[test]
 fn only_the_system_module_reaches_the_machine() {
     assert_none(&complaints_about_environment(&files()));
-    let file = File::new("impl/service/subsystems/src/kv.rs", "let now = SystemTime::now();");
+    let file = File::new("impl/internal/kv/src/lib.rs", "let now = SystemTime::now();");
     assert_one(&complaints_about_environment(&[file]), "may use `SystemTime`");
     let file = File::new("impl/node/src/node.rs", "tokio::select! {\n a = b => {} }");
     assert_one(&complaints_about_environment(&[file]), "chooses at random");
@@ -251,7 +225,8 @@ fn only_the_system_module_reaches_the_machine() {
 #[test]
 fn upward_and_sideways_imports_are_noticed() {
     let check = |path: &str, text: &str| {
-        SUBSYSTEMS.complaints(&[File::new(&format!("{}{path}", SUBSYSTEMS.folder), text)])
+        let rows: &[&[&str]] = &[&["check"], &["backup"], &["admission", "kv"]];
+        Layers { folder: "src/", rows }.complaints(&[File::new(&format!("src/{path}"), text)])
     };
     assert_none(&check("kv/api.rs", "use crate::{kv::{cli}, kv,\n};\nuse super::node;"));
     assert_none(&check("kv.rs", "/// [`crate::cli`]\n#[cfg(test)]\nmod tests { use crate::cli; }"));

@@ -34,7 +34,7 @@ const UNPUBLISHED: [&str; 4] =
 const DECISION: &str = concat!("DE", "C-");
 
 /// The API's reserved words happen to include one of those names.
-const RESERVED_WORDS: &str = "impl/api/src/expression/reserved.rs";
+const RESERVED_WORDS: &str = "impl/internal/api/src/expression/reserved.rs";
 
 fn complaints_about_citations(file: &File) -> Vec<String> {
     let is_citation = |word: &&str| {

@@ -2,9 +2,9 @@
 //! fork a new group.
 
 use crate::cluster::list::append;
-use ringleader_core::host::{GroupId, InitialConfig};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
+use ringleader_protocols::host::{GroupId, InitialConfig};
 use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
 use ringleader_storage::engine::{Change, Engine, StageError};
 use ringleader_storage::store::{StoreError, View, ViewSnapshot};

@@ -6,13 +6,13 @@ use crate::cluster::list::number;
 use crate::cluster::{Clock, Group, asking, on_one_thread};
 use bytes::Bytes;
 use ringleader_core::group::{Change, ChangeRefusal, Trim};
-use ringleader_core::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::limits::{CALL_BYTES_MAX, CLIENT_REQUESTS_MAX};
 use ringleader_node::{
     CallError, ChangeOutcome, Cluster, JournalError, Node, NodeError, NodeOptions, Options,
     Outcome, Pipe, RefusedBecause,
 };
+use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_replica::Refusal;
 use ringleader_replica::host::{Opener, States};
 use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, FaultyDisk, SimulatedDisk};

@@ -1,7 +1,7 @@
 //! Tests a node of an older wire version among newer nodes.
 //!
 //! The older node is really this program, placed behind relays that fail the test on any frame, in
-//! either direction, that the older version did not have. `impl/wire/tests/wire/golden.rs` checks
+//! either direction, that the older version did not have. `impl/internal/wire/tests/wire/golden.rs` checks
 //! that the older frames still have the same bytes.
 
 use crate::cluster::list::append;

@@ -7,8 +7,8 @@
 
 use crate::embed::encoding::{Reader, Writer};
 use crate::embed::members::Members;
-use ringleader_core::host::NodeId;
-use ringleader_core::host::member_table::Standing;
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::member_table::Standing;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use crate::embed::{
     Amendment, BoxError, Call, Caller, Items, NEEDS_TABLE, Request, Response, TableEdit,
 };
 use machine::StateMachine as _;
-use ringleader_core::host::NodeId;
-use ringleader_core::host::member_table::Edit;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::NodeId;
+use ringleader_protocols::host::member_table::Edit;
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::StoreOptions;
 use std::sync::Arc;

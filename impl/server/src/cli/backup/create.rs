@@ -3,9 +3,9 @@
 use super::cluster::Address;
 use super::output::{Output, shown, warn};
 use super::sources::label;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::reply;
-use ringleader_subsystems::backup::reply::{BackupStarted, JobState, KvBackupStep};
+use ringleader_backup::reply::{BackupStarted, JobState, KvBackupStep};
+use ringleader_cluster::reply;
+use ringleader_system::exit::Failure;
 
 pub(super) const DEGRADED: &str =
     "the backup is degraded: it lacks any write or deletion that only absent nodes held";

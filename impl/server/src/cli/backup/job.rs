@@ -1,7 +1,7 @@
 //! A backup or a restore of one table, as the command that has requested it tracks it.
 
 use crate::cli::received::overlay;
-use ringleader_subsystems::backup::reply::{
+use ringleader_backup::reply::{
     BackupStarted, JobProgress, JobState, KvBackupStep, KvRestoreStep, RestoreSource,
     RestoreStarted,
 };

@@ -2,7 +2,7 @@
 
 use super::output::Output;
 use super::sources::{Sources, describe};
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 
 use super::job::Job;
 use crate::cli::simulated::console;
-use ringleader_platform::system::process;
+use ringleader_system::process;
 use serde_json::Value;
 use std::cell::Cell;
 use std::fmt::Display;

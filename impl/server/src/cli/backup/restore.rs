@@ -12,13 +12,11 @@ use ringleader_archive::audit::{Audit, Counts};
 use ringleader_archive::inventory::Source;
 use ringleader_archive::selection::{note_text, refusal_text};
 use ringleader_archive::{Archive, time_text};
-use ringleader_core::backup::common_time::NAMED_MAX;
-use ringleader_core::backup::restore::{Note, Plan, Selection, Time, Wanted};
+use ringleader_backup::reply::{JobState, KvRestoreStep, RestoreSource, RestoreStarted};
 use ringleader_item::TableId;
-use ringleader_platform::exit::Failure;
-use ringleader_subsystems::backup::reply::{
-    JobState, KvRestoreStep, RestoreSource, RestoreStarted,
-};
+use ringleader_protocols::backup::common_time::NAMED_MAX;
+use ringleader_protocols::backup::restore::{Note, Plan, Selection, Time, Wanted};
+use ringleader_system::exit::Failure;
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -201,7 +199,7 @@ impl Restore<'_> {
         let includes_deleted = *deleted || is_named;
         let wanted = Wanted {
             cluster: self.cluster.id.as_deref(),
-            now_ms: ringleader_platform::clock::unix_ms(),
+            now_ms: ringleader_cluster::clock::unix_ms(),
             time: time.map_or(if *newest { Time::Newest } else { Time::Common }, Time::At),
             allows_older: *allow_older,
             includes_deleted,

@@ -3,9 +3,9 @@
 use super::output::Output;
 use super::sources::unusable;
 use ringleader_archive::Archive;
-use ringleader_platform::config::archive::{Location, S3};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::MasterKeys;
+use ringleader_config::archive::{Location, S3};
+use ringleader_system::MasterKeys;
+use ringleader_system::exit::Failure;
 use serde_json::json;
 use std::path::PathBuf;
 

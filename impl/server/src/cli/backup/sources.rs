@@ -4,9 +4,9 @@ use super::output::printable;
 use ringleader_archive::inventory::Source;
 use ringleader_archive::keys::dev_key_file;
 use ringleader_archive::{self as archive, Archive, time_text};
-use ringleader_platform::config::archive::{Location, S3};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::MasterKeys;
+use ringleader_config::archive::{Location, S3};
+use ringleader_system::MasterKeys;
+use ringleader_system::exit::Failure;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

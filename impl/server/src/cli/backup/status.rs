@@ -4,8 +4,8 @@ use super::cluster::Address;
 use super::output::{Output, printable, shown};
 use crate::cli::received::{Received, reason};
 use hyper::Method;
-use ringleader_platform::exit::Failure;
-use ringleader_subsystems::backup::reply::{BackupReport, JobReport, JobState, TableReport};
+use ringleader_backup::reply::{BackupReport, JobReport, JobState, TableReport};
+use ringleader_system::exit::Failure;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:

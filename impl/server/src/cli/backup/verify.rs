@@ -4,8 +4,8 @@ use super::output::{Output, text};
 use super::sources::{Sources, describe, label, unusable};
 use ringleader_archive::Archive;
 use ringleader_archive::audit::{Audit, Counts};
-use ringleader_platform::config::archive::{Location, S3};
-use ringleader_platform::exit::Failure;
+use ringleader_config::archive::{Location, S3};
+use ringleader_system::exit::Failure;
 use serde_json::json;
 use std::cell::Cell;
 

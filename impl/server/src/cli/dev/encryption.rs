@@ -3,9 +3,9 @@
 use super::in_data;
 use ringleader_archive::keys::{DEV_KEY_FILE, dev_key_file};
 use ringleader_cluster::store;
-use ringleader_platform::config::archive::Location;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::{files, new_secret};
+use ringleader_config::archive::Location;
+use ringleader_system::exit::Failure;
+use ringleader_system::{files, new_secret};
 use std::path::{Path, PathBuf};
 use std::{env, io};
 

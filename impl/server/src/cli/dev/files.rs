@@ -3,12 +3,12 @@
 use super::regions::Site;
 use super::{Arguments, NODES, in_data, secret};
 use ringleader_cluster::store;
-use ringleader_platform::config::admission::Settings;
-use ringleader_platform::config::agreed::{self, Agreed};
-use ringleader_platform::config::archive::Location;
-use ringleader_platform::config::{Config, Replica};
-use ringleader_platform::exit::Failure;
-use ringleader_platform::limits::REPLICAS_MAX;
+use ringleader_config::admission::Settings;
+use ringleader_config::agreed::{self, Agreed};
+use ringleader_config::archive::Location;
+use ringleader_config::{Config, Replica};
+use ringleader_system::exit::Failure;
+use ringleader_system::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::{fs, io};

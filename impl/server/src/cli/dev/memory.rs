@@ -1,8 +1,8 @@
 //! Temporary directories for data that is discarded when the process stops.
 
 use super::in_data;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::files;
+use ringleader_system::exit::Failure;
+use ringleader_system::files;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

@@ -1,8 +1,8 @@
 //! The ports of a `dev` cluster.
 
 use super::Arguments;
-use ringleader_platform::exit::Failure;
-use ringleader_platform::system::Random;
+use ringleader_system::Random;
+use ringleader_system::exit::Failure;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 /// The range in which free ports are chosen. It lies below the ephemeral range (which starts at

@@ -2,10 +2,10 @@
 //! one for each region.
 
 use super::{Arguments, ports, secret};
-use ringleader_platform::config::Config;
-use ringleader_platform::config::archive::Location;
-use ringleader_platform::config::regions::check_name;
-use ringleader_platform::exit::Failure;
+use ringleader_config::Config;
+use ringleader_config::archive::Location;
+use ringleader_config::regions::check_name;
+use ringleader_system::exit::Failure;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,7 @@
 use super::database::{Database, Lease, Settings};
 use crate::cli::dev::Memory;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use ringleader_platform::exit::Failure;
+use ringleader_system::exit::Failure;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
@@ -67,7 +67,7 @@ impl Databases {
 
     /// Returns whether a web page with this `Origin` header may use the databases.
     pub(super) fn allows(&self, origin: &str) -> bool {
-        ringleader_platform::config::web::allows_origin(&self.settings.origins, origin)
+        ringleader_config::web::allows_origin(&self.settings.origins, origin)
     }
 
     /// Returns a lease on the database for an access key and a region, and starts the database if

@@ -6,8 +6,8 @@
 
 use super::report::{Check, Place, Report, entry};
 use ringleader_core::group::{Entry, Log, Payload};
-use ringleader_core::host::{NodeId, PeerId};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
+use ringleader_protocols::host::{NodeId, PeerId};
 use ringleader_wire::full_recording::Digest;
 use std::collections::BTreeMap;
 

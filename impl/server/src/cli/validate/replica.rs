@@ -4,10 +4,10 @@
 use super::group::{Joined, holds};
 use super::report::{Check, Report, entry};
 use ringleader_core::group::{Durable, Group, Message, Write, invariant};
-use ringleader_core::host::PeerId;
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::{Quorum, ReplicaSet};
+use ringleader_protocols::host::PeerId;
 use ringleader_wire::full_recording::{Digest, State};
 use std::collections::{BTreeMap, VecDeque};
 

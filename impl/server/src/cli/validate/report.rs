@@ -1,8 +1,8 @@
 //! The report of a validation: which checks exist, how often each was evaluated, and the first
 //! violation of each.
 
-use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::LogEnd;
+use ringleader_protocols::host::{GroupId, NodeId};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::fmt::{self, Display};

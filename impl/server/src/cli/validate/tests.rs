@@ -4,9 +4,9 @@
 use super::join::Join;
 use super::report::{Check, Report, Verdict};
 use ringleader_core::group::{Durable, Entry, Message, Payload, Write};
-use ringleader_core::host::{GroupId, NodeId, PeerId};
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::{GroupId, NodeId, PeerId};
 use ringleader_wire::codec;
 use ringleader_wire::full_recording::{
     Digest, Event, Header, ReadError, Reader, Turn, encode_start, encode_turn,

@@ -1,0 +1,182 @@
+//! The outputs of the Streams operations.
+
+use super::names::{label_text, shard_text};
+use super::{SequenceNumber, ShardIterator, ShardPage, StreamName, StreamStatus};
+use crate::answer::push_time;
+use crate::output::{Members, push_attributes, push_item, push_list, push_object};
+use crate::{ApiError, ErrorKind, Place};
+use ringleader_item::{Cause, ChangeRecord, Item, PackedItem, StreamDetails};
+use ringleader_protocols::changes::{Shard, ShardId};
+
+impl ApiError {
+    /// Returns the error for a shard that does not exist in its stream, or no longer does.
+    #[must_use]
+    pub fn shard_not_found() -> Self {
+        Self::new(ErrorKind::ResourceNotFound, "Requested resource not found: Shard does not exist")
+    }
+
+    /// Returns the error for a position whose record is past its retention period.
+    #[must_use]
+    pub fn trimmed() -> Self {
+        let message = "The operation attempted to read past the oldest stream record in a shard.";
+        Self::new(ErrorKind::TrimmedDataAccess, message)
+    }
+}
+
+fn body(write: impl FnOnce(&mut Members<'_>)) -> Vec<u8> {
+    let mut out = String::new();
+    push_object(&mut out, write);
+    out.into_bytes()
+}
+
+fn push_name(members: &mut Members<'_>, name: &StreamName, place: &Place) {
+    members.text("StreamArn", &name.arn(place));
+    members.text("StreamLabel", &label_text(name.label));
+    members.text("TableName", name.table.as_str());
+}
+
+/// Encodes the response to `ListStreams` with the first `limit` of `streams`, which must be sorted.
+#[must_use]
+pub fn encode_streams(streams: &[StreamName], limit: usize, place: &Place) -> Vec<u8> {
+    let (shown, rest) = streams.split_at(limit.min(streams.len()));
+    body(|members| {
+        push_list(members.next("Streams"), shown, |out, name| {
+            push_object(out, |members| push_name(members, name, place));
+        });
+        if let Some(last) = shown.last().filter(|_| !rest.is_empty()) {
+            members.text("LastEvaluatedStreamArn", &last.arn(place));
+        }
+    })
+}
+
+/// Encodes the response to `DescribeStream`, given all shards of the stream in any order.
+#[must_use]
+pub fn encode_stream(
+    details: &StreamDetails,
+    status: StreamStatus,
+    mut shards: Vec<Shard>,
+    page: ShardPage,
+    place: &Place,
+) -> Vec<u8> {
+    shards.retain(|shard| Some(shard.id) > page.after);
+    shards.retain(|shard| page.children_of.is_none() || shard.parent == page.children_of);
+    shards.sort_unstable_by_key(|shard| shard.id);
+    let has_more = shards.len() > page.limit;
+    shards.truncate(page.limit);
+    let status = match status {
+        StreamStatus::Enabling => "ENABLING",
+        StreamStatus::Enabled => "ENABLED",
+        StreamStatus::Disabling => "DISABLING",
+        StreamStatus::Disabled => "DISABLED",
+    };
+    let schema = &details.key_schema;
+    let roles = [(&schema.partition, "HASH")].into_iter();
+    let roles = roles.chain(schema.sort.iter().map(|sort| (sort, "RANGE")));
+    body(|members| {
+        push_object(members.next("StreamDescription"), |members| {
+            push_name(members, &details.into(), place);
+            members.text("StreamStatus", status);
+            members.text("StreamViewType", details.stream.view.name());
+            push_time(members, "CreationRequestDateTime", Some(details.stream.label));
+            push_list(members.next("KeySchema"), roles, |out, (attribute, role)| {
+                push_object(out, |members| {
+                    members.text("AttributeName", &attribute.name);
+                    members.text("KeyType", role);
+                });
+            });
+            push_list(members.next("Shards"), &shards, push_shard);
+            if let Some(last) = shards.last().filter(|_| has_more) {
+                members.text("LastEvaluatedShardId", &shard_text(last.id));
+            }
+        });
+    })
+}
+
+fn push_shard(out: &mut String, shard: &Shard) {
+    let number = |sequence| SequenceNumber::new(shard.id, sequence).to_string();
+    push_object(out, |members| {
+        members.text("ShardId", &shard_text(shard.id));
+        push_object(members.next("SequenceNumberRange"), |members| {
+            members.text("StartingSequenceNumber", &number(shard.start));
+            if let Some(end) = shard.end {
+                members.text("EndingSequenceNumber", &number(end.saturating_sub(1)));
+            }
+        });
+        if let Some(parent) = shard.parent {
+            members.text("ParentShardId", &shard_text(parent));
+        }
+    });
+}
+
+/// The body of the answer to `GetShardIterator`.
+#[must_use]
+pub fn encode_iterator(iterator: &ShardIterator) -> Vec<u8> {
+    body(|members| members.text("ShardIterator", &iterator.text()))
+}
+
+/// Encodes the response to `GetRecords`. `next` is `None` at the end of a closed shard.
+#[must_use]
+pub fn encode_records(
+    details: &StreamDetails,
+    shard: ShardId,
+    records: &[ChangeRecord],
+    next: Option<&ShardIterator>,
+    place: &Place,
+) -> Vec<u8> {
+    body(|members| {
+        push_list(members.next("Records"), records, |out, record| {
+            push_object(out, |members| push_record(members, details, shard, record, place));
+        });
+        if let Some(next) = next {
+            members.text("NextShardIterator", &next.text());
+        }
+    })
+}
+
+fn push_record(
+    members: &mut Members<'_>,
+    details: &StreamDetails,
+    shard: ShardId,
+    record: &ChangeRecord,
+    place: &Place,
+) {
+    // The id is unique among a partition's records, and is the same every time the record is read.
+    let event_id = (details.table_id.0 ^ shard.first.0).wrapping_add(record.sequence.into());
+    members.text("eventID", &format!("{event_id:032x}"));
+    let name = match (&record.old, &record.new) {
+        (None, _) => "INSERT",
+        (Some(_), Some(_)) => "MODIFY",
+        (Some(_), None) => "REMOVE",
+    };
+    members.text("eventName", name);
+    members.text("eventVersion", "1.1");
+    members.text("eventSource", "aws:dynamodb");
+    members.text("awsRegion", &place.region);
+    let (schema, view) = (&details.key_schema, details.stream.view);
+    let is_key = |name: &str| {
+        schema.partition.name == name || schema.sort.as_ref().is_some_and(|it| it.name == name)
+    };
+    let image = record.new.as_ref().or(record.old.as_ref());
+    let keys = image.map_or_else(Item::new, |image| image.unpack_only(&is_key));
+    let new = record.new.as_ref().filter(|_| view.shows_new());
+    let old = record.old.as_ref().filter(|_| view.shows_old());
+    let size = keys.size() + new.into_iter().chain(old).map(PackedItem::size).sum::<usize>();
+    push_object(members.next("dynamodb"), |members| {
+        members.number("ApproximateCreationDateTime", record.unix_ms / 1_000);
+        push_attributes(members.next("Keys"), &keys);
+        for (name, image) in [("NewImage", new), ("OldImage", old)] {
+            if let Some(image) = image {
+                push_item(members.next(name), image);
+            }
+        }
+        members.text("SequenceNumber", &SequenceNumber::new(shard, record.sequence).to_string());
+        members.number("SizeBytes", size as u64);
+        members.text("StreamViewType", view.name());
+    });
+    if record.cause == Cause::Expiry {
+        push_object(members.next("userIdentity"), |members| {
+            members.text("PrincipalId", "dynamodb.amazonaws.com");
+            members.text("Type", "Service");
+        });
+    }
+}

@@ -1,0 +1,108 @@
+//! Assigns the cluster's id, raises its feature level, and keeps both in the store.
+//!
+//! The leader of group 0 proposes one log entry for both, once every member of every group has reported
+//! that it supports the level. The other nodes learn the result by applying that entry, or from a peer.
+
+use ringleader_cluster::control::Registry;
+use ringleader_cluster::store;
+use ringleader_group_state::NodeState;
+use ringleader_node::{Cluster, Hosted, Node};
+use ringleader_protocols::control::{self, NodeRecord};
+use ringleader_replica::Role;
+use ringleader_system::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
+use ringleader_system::{Random, Work, blocking};
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How long a leader waits for routers to connect before it raises the feature level. This is
+/// several times what a router takes to reconnect.
+const ROUTER_CONNECTION_MAX: Duration = Duration::from_secs(2);
+
+/// Runs until the cluster has an id and the highest level that this release supports.
+pub(crate) async fn settle(registry: Registry, replicas: Vec<Hosted<NodeState>>) {
+    let (node, cluster) = (registry.node(), registry.node().cluster());
+    let first = &replicas[0];
+    while !cluster.is_settled() {
+        if first.handle.status().role == Role::Leader && may_raise(&registry, &replicas).await {
+            let id = ClusterId::from_bytes(Random::secret());
+            let id = cluster.identity().cluster.unwrap_or(id);
+            let entry = ringleader_group_state::cluster::raise(Identity::new(
+                Some(id),
+                FeatureLevel::SUPPORTED,
+            ));
+            // Ignore the outcome. The read below shows what was actually applied.
+            first.handle.write(entry).await;
+        }
+        if let Some(Ok(recorded)) = first.reader.read_eventual(NodeState::identity)
+            && !cluster.learn(recorded)
+        {
+            tracing::error!(?recorded, "the log belongs to another cluster than node.toml");
+            return;
+        }
+        // Wake the store, because the identity record may have to be read from disk first.
+        node.wake_store();
+        sleep(IDENTITY_POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the identity that a starting node announces to its peers.
+///
+/// A founder's new store has the highest feature level. If that founder has rejoined as a new node,
+/// however, its cluster may still have nodes of an older release, so it announces at most level 3.
+pub(crate) fn at_start(stored: Identity, has_joined: bool) -> Identity {
+    let is_new = has_joined && stored.cluster.is_none();
+    if is_new { Identity::new(None, stored.level.min(FeatureLevel::THIRD)) } else { stored }
+}
+
+async fn may_raise(registry: &Registry, replicas: &[Hosted<NodeState>]) -> bool {
+    let (node, level) = (registry.node(), registry.node().cluster().identity().level);
+    // The founders of a new cluster start at the highest level, and never talk to a node of an
+    // older release.
+    if level >= FeatureLevel::SUPPORTED {
+        return true;
+    }
+    if level < FeatureLevel::THIRD {
+        return is_supported(node, &[])
+            && replicas.iter().all(|Hosted { handle, .. }| {
+                let peers = handle.status().voters.iter().filter(|&id| id != handle.id()).collect();
+                node.cluster().is_supported_by(peers, FeatureLevel::SUPPORTED)
+            });
+    }
+    // The control plane has no records of routers. Give them time to connect, in case this leader
+    // has only just started.
+    let was_supported = is_supported(node, &registry.nodes());
+    sleep(ROUTER_CONNECTION_MAX).await;
+    was_supported && registry.refresh().await && is_supported(node, &registry.nodes())
+}
+
+/// Returns whether every member that has ever run is connected, and no connected node or router
+/// runs an older release.
+fn is_supported(node: &Node<NodeState>, records: &[NodeRecord]) -> bool {
+    let connected = node.supported_levels();
+    let mut members =
+        records.iter().filter(|it| it.state != control::NodeState::Removed && it.info.store != 0);
+    members.all(|it| node.is_reachable(it.id))
+        && connected.iter().all(|(_, level)| *level >= FeatureLevel::SUPPORTED)
+}
+
+/// Writes each change of the identity to the store, for as long as the node runs. A node that stops
+/// before the write learns the change again after its restart.
+pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_dir: PathBuf) {
+    let mut changes = cluster.changes();
+    while let Ok(identity) = changes.wait_for(|it| *it != stored).await.map(|it| *it) {
+        let data_dir = data_dir.clone();
+        match blocking(Work::Write, move || store::record(&data_dir, identity)).await {
+            Ok(()) => {
+                let id = identity.cluster.map(|it| it.to_string());
+                tracing::info!(id, feature_level = %identity.level, "cluster identity");
+                stored = identity;
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot store the cluster's identity");
+                sleep(IDENTITY_RETRY_DELAY).await;
+            }
+        }
+    }
+}

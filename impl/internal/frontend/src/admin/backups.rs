@@ -1,0 +1,138 @@
+//! `/ringleader/backups` and the routes below it, which `ringleader backup` uses. All are
+//! administrative. They always work on the cluster's own archive, so a request cannot name a
+//! location.
+
+use super::query::Query;
+use crate::connections::Activity;
+use crate::response::{HttpResponse, plain};
+use crate::state::Server;
+use hyper::{Method, StatusCode};
+use ringleader_backup::reply::{BackupStarted, JobState};
+use ringleader_backup::{DisasterRestore, Refusal};
+use ringleader_cluster::reply::{self, Refused};
+use ringleader_item::TableName;
+use serde_json::{Value, json};
+use std::str::FromStr;
+
+#[derive(Clone, Copy)]
+pub(super) enum Route {
+    Report,
+    Create,
+    Restore,
+    CreateKv,
+    RestoreKv,
+}
+
+impl Route {
+    pub(super) fn of(method: &Method, path: &str) -> Option<Self> {
+        Some(match (method, path.strip_prefix("/ringleader/backups")?) {
+            (&Method::GET, "") => Self::Report,
+            (&Method::POST, "/create") => Self::Create,
+            (&Method::POST, "/restore") => Self::Restore,
+            (&Method::POST, "/kv/create") => Self::CreateKv,
+            (&Method::POST, "/kv/restore") => Self::RestoreKv,
+            _ => return None,
+        })
+    }
+
+    /// Returns the names of the query parameters that the route reads.
+    pub(super) fn parameters(self) -> &'static [&'static str] {
+        match self {
+            Self::Report => &[],
+            Self::Create => &["table", "name"],
+            Self::Restore => &["source", "round", "time", "table", "settings", "recovery_days"],
+            Self::CreateKv => &["table", "name", "cursor"],
+            Self::RestoreKv => &["source", "table"],
+        }
+    }
+}
+
+impl Query {
+    fn text(&self, name: &str) -> Result<&str, Refusal> {
+        self.value(name).ok_or_else(|| Refusal::invalid(format!("the parameter {name} is missing")))
+    }
+
+    fn parsed<T: FromStr>(&self, name: &str) -> Result<Option<T>, Refusal> {
+        let parsed = self.value(name).map(str::parse).transpose();
+        parsed.map_err(|_| Refusal::invalid(format!("the parameter {name} is invalid")))
+    }
+
+    /// Returns a parameter that holds the name of a table or of a backup. Both kinds of name have
+    /// the same syntax.
+    fn name(&self, name: &str) -> Result<TableName, Refusal> {
+        TableName::new(self.text(name)?).map_err(Refusal::invalid)
+    }
+}
+
+/// Parses an answer of the coordinator. The answer stays untyped, so that the members that a
+/// coordinator of a later release adds reach the operator.
+fn document(json: &[u8]) -> Result<Value, Refusal> {
+    let object = serde_json::from_slice(json).map(Value::Object);
+    object.map_err(|it| Refusal(500, format!("the coordinator's answer is unreadable: {it}")))
+}
+
+impl Server {
+    pub(super) async fn answer_backups(
+        &self,
+        route: Route,
+        query: &Query,
+        authorized: Result<(), String>,
+        activity: &Activity,
+    ) -> HttpResponse {
+        activity.set_busy(authorized.is_ok());
+        let answer = match authorized {
+            Ok(()) => self.run_backups(route, query).await,
+            Err(reason) => Err(Refusal(if self.settings.is_known() { 403 } else { 503 }, reason)),
+        };
+        activity.set_busy(false);
+        let (status, document) = match answer {
+            Ok(document) => (200, document),
+            Err(Refusal(status, reason)) => (status, reply::body(&Refused::new(reason))),
+        };
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        plain(status, "application/json", document)
+    }
+
+    async fn run_backups(&self, route: Route, query: &Query) -> Result<String, Refusal> {
+        let backups = &self.backups;
+        match route {
+            Route::Report => Ok(reply::body(&document(backups.report().await?.as_bytes())?)),
+            Route::Create => {
+                let body =
+                    json!({ "TableName": query.name("table")?, "BackupName": query.name("name")? });
+                let answer = backups.answer("CreateBackup", body.to_string().as_bytes()).await;
+                let answer = document(&answer.transpose()?.unwrap_or_default())?;
+                let arn = answer["BackupDetails"]["BackupArn"].as_str().unwrap_or_default();
+                let id = arn.rsplit('/').next().unwrap_or_default().to_owned();
+                Ok(reply::body(&BackupStarted {
+                    id,
+                    arn: arn.to_owned(),
+                    state: JobState::Running,
+                }))
+            }
+            Route::Restore => {
+                let request = DisasterRestore {
+                    source: query.text("source")?.to_owned(),
+                    point: query.parsed("round")?.zip(query.parsed("time")?),
+                    target: query.name("table")?,
+                    has_settings: query.parsed("settings")?.unwrap_or(true),
+                    recovery_days: query.parsed("recovery_days")?,
+                };
+                Ok(reply::body(&document(
+                    backups.restore_after_disaster(request).await?.as_bytes(),
+                )?))
+            }
+            Route::CreateKv => {
+                let (table, name) = (query.text("table")?, query.name("name")?);
+                let cursor = query.value("cursor");
+                Ok(reply::body(
+                    &backups.back_up_kv(&self.kv, (table, name.as_str()), cursor).await?,
+                ))
+            }
+            Route::RestoreKv => {
+                let (source, table) = (query.text("source")?, query.text("table")?);
+                Ok(reply::body(&backups.restore_kv(&self.kv, source, table).await?))
+            }
+        }
+    }
+}

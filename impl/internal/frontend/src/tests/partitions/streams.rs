@@ -1,0 +1,67 @@
+//! Positions in a stream.
+
+use super::*;
+use ringleader_cluster::clock::unix_ms;
+
+#[test]
+fn an_iterator_begins_at_a_time_and_names_its_stream() {
+    local(async {
+        let shop = Shop::start().await;
+        let arn = shop.enable_stream().await;
+        let mut times = vec![0];
+        for number in 0..7 {
+            shop.ask("PutItem", &json!({"TableName": "orders", "Item": item(number)})).await;
+            sleep(Duration::from_millis(3)).await;
+            times.push(unix_ms());
+        }
+        let described = shop.ask("DescribeStream", &json!({"StreamArn": arn})).await;
+        let shard = &described["StreamDescription"]["Shards"][0]["ShardId"];
+        let at = async |unix_ms: u64| {
+            let seconds: Value =
+                format!("{}.{:03}", unix_ms / 1_000, unix_ms % 1_000).parse().unwrap();
+            let start = json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "AT_TIMESTAMP", "Timestamp": seconds});
+            shop.ask("GetShardIterator", &start).await
+        };
+        for (skipped, time) in (0..).zip(times) {
+            let iterator = at(time).await;
+            let prefix = format!("{}|", arn.as_str().unwrap());
+            assert!(iterator["ShardIterator"].as_str().unwrap().starts_with(&prefix), "{iterator}");
+            let page = shop.ask("GetRecords", &iterator).await;
+            let keys =
+                page["Records"].as_array().unwrap().iter().map(|it| it["dynamodb"]["Keys"].clone());
+            assert_eq!(keys.collect::<Vec<_>>(), (skipped..7).map(key).collect::<Vec<_>>());
+        }
+        assert_eq!(
+            at(unix_ms() + 3_600_000).await["message"],
+            "The Timestamp must not be in the future"
+        );
+        let after_all = json!({"StreamArn": arn, "ExclusiveStartShardId": "z".repeat(40)});
+        assert_eq!(
+            shop.ask("DescribeStream", &after_all).await["StreamDescription"]["Shards"],
+            json!([])
+        );
+    });
+}
+
+#[test]
+fn an_iterator_lacks_its_arn_while_a_peer_runs_an_earlier_release() {
+    local(async {
+        let shop = Shop::start().await;
+        let arn = shop.enable_stream().await;
+        let described = shop.ask("DescribeStream", &json!({"StreamArn": arn})).await;
+        let shard = &described["StreamDescription"]["Shards"][0]["ShardId"];
+        let start = json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "LATEST"});
+        let has_arn = |iterator: &Value| iterator.as_str().unwrap().starts_with("arn:");
+        for is_earlier in [true, false] {
+            // Repeat in a loop, because the next clock comparison removes this made-up peer again.
+            until(async || {
+                ringleader_cluster::clock::note_release(NodeId(9), is_earlier);
+                let first = shop.ask("GetShardIterator", &start).await;
+                let page = shop.ask("GetRecords", &first).await;
+                [&first["ShardIterator"], &page["NextShardIterator"]].map(has_arn)
+                    == [!is_earlier; 2]
+            })
+            .await;
+        }
+    });
+}

@@ -1,0 +1,334 @@
+//! Mutation testing: builds the workspace with one rule broken, to show that a check catches it.
+//!
+//! A mutant is a small file in `model/mutants`. It holds a text that occurs exactly once in one source
+//! file, its replacement, and the check that must kill it: a model's property, the simulator or a
+//! test. Production sources contain no mutant code.
+//!
+//! Mutants are built in a copy of the workspace, the [`ScratchWorkspace`]. Nearly all of them share one build, in which the
+//! environment variable [`SWITCH`] selects a mutant at run time.
+
+mod schemata;
+mod scratch_workspace;
+mod switched;
+
+pub use schemata::SWITCH;
+pub use scratch_workspace::ScratchWorkspace;
+#[doc(hidden)]
+pub use scratch_workspace::ScratchWorkspace as Workshop;
+#[doc(hidden)]
+pub use switched::SwitchedBuild;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::Deserialize;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+/// A mutant: a change to the source that breaks one rule.
+#[derive(Clone, Debug)]
+pub struct Mutant {
+    /// The name of the mutant's file, without its extension.
+    pub name: String,
+    /// The rule that is broken, in a sentence.
+    pub rule: String,
+    /// The origin of the rule.
+    pub source: String,
+    /// The path of the file to change, relative to the workspace root.
+    pub file: PathBuf,
+    /// The text to replace, which must occur exactly once in the file.
+    pub find: String,
+    /// The replacement text.
+    pub replace: String,
+    /// The check that must kill the mutant.
+    pub check: Check,
+    /// Larger models that exist to check this rule. The mutant must violate the same property in
+    /// each of them.
+    pub also_in: Vec<String>,
+    /// The workload and faults that expose the mutant in a real cluster, if any.
+    pub cluster: Option<InCluster>,
+}
+
+/// The workload and faults that `verify --mutant` applies to a cluster to expose a mutant in the
+/// client history. The fault harness reads the same TOML table, including its additional key
+/// `partitions`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct InCluster {
+    /// The name of the client workload, as `jepsen list` prints it.
+    pub workload: String,
+    /// The faults to inject in turn, in the syntax of `jepsen run --faults`.
+    pub faults: String,
+}
+
+/// The check that must kill a mutant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Check {
+    /// The mutant must violate a property in a model. The model should be the smallest that shows
+    /// the violation.
+    Model {
+        /// The model.
+        model: String,
+        /// The property.
+        property: String,
+    },
+    /// One of the first seeds of `simulate server` must find a violation.
+    Simulator {
+        /// The maximum number of seeds to try.
+        seeds: u64,
+    },
+    /// A test must fail, for example a test that tries every crash point.
+    Test(Test),
+}
+
+/// A test of a package.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Test {
+    /// The package.
+    pub package: String,
+    /// The name of a file in the package's `tests` directory, without its extension. Use `lib`,
+    /// `bins` or `examples` for unit tests in those targets.
+    pub target: String,
+    /// The test's path, as `cargo test` prints it.
+    pub name: String,
+}
+
+impl Check {
+    /// Returns the name of the check.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Model { model, .. } => model,
+            Self::Simulator { .. } => "simulator",
+            Self::Test(test) => &test.target,
+        }
+    }
+
+    /// Returns the property or test that must fail. For the simulator, where that is not known in
+    /// advance, returns a placeholder.
+    #[must_use]
+    pub fn expected(&self) -> &str {
+        match self {
+            Self::Model { property, .. } => property,
+            Self::Simulator { .. } => "a promise",
+            Self::Test(test) => &test.name,
+        }
+    }
+}
+
+/// The contents of a mutant's TOML file.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    rule: String,
+    source: String,
+    file: PathBuf,
+    find: String,
+    replace: String,
+    model: Option<String>,
+    property: Option<String>,
+    #[serde(default)]
+    also_in: Vec<String>,
+    /// The maximum number of seeds of `simulate server` to try. May be given in addition to another
+    /// check.
+    server: Option<u64>,
+    /// The seed of `simulate server` that killed the mutant when the seeds were last refreshed.
+    seed: Option<u64>,
+    /// Restricts the search to seeds whose settings and faults contain all of these strings.
+    #[serde(default)]
+    having: Vec<String>,
+    test: Option<Test>,
+    cluster: Option<InCluster>,
+}
+
+impl Written {
+    fn has_no_other_check(&self) -> bool {
+        self.model.is_none() && self.test.is_none()
+    }
+
+    fn into_mutant(self, name: String) -> Result<Mutant> {
+        ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
+        ensure!(self.seed.is_none() || self.server.is_some(), "seed needs server");
+        ensure!(self.having.is_empty() || self.server.is_some(), "having needs server");
+        let simulator = self.server.filter(|_| self.has_no_other_check());
+        let check = match (self.model, self.property, simulator, self.test) {
+            (Some(model), Some(property), None, None) => Check::Model { model, property },
+            (None, None, Some(seeds), None) => Check::Simulator { seeds },
+            (None, None, None, Some(test)) => Check::Test(test),
+            _ => bail!("it must name a model and a property, or the simulator's seeds, or a test"),
+        };
+        let Self { rule, source, file, find, replace, also_in, cluster, .. } = self;
+        Ok(Mutant { name, rule, source, file, find, replace, check, also_in, cluster })
+    }
+}
+
+/// Reads all mutants of a workspace, sorted by name.
+///
+/// # Errors
+///
+/// If the directory or a file in it cannot be read, or is not a mutant.
+pub fn all(root: &Path) -> Result<Vec<Mutant>> {
+    let directory = root.join("model").join("mutants");
+    let entries = std::fs::read_dir(&directory);
+    let entries = entries.with_context(|| format!("no mutants in {}", directory.display()))?;
+    let mut mutants = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension() != Some(OsStr::new("toml")) {
+            continue;
+        }
+        let text = std::fs::read_to_string(&path)?;
+        let written: Written = toml::from_str(&text).with_context(|| path.display().to_string())?;
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let mutant = written.into_mutant(name).with_context(|| path.display().to_string())?;
+        mutants.push(mutant);
+    }
+    mutants.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(mutants)
+}
+
+/// Returns the maximum number of seeds of `simulate server` needed to kill a mutant.
+///
+/// # Errors
+///
+/// If the mutant's file cannot be read.
+#[doc(hidden)]
+pub fn server_seeds(root: &Path, name: &str) -> Result<Option<u64>> {
+    let written: Written = toml::from_str(&std::fs::read_to_string(path_of(root, name))?)?;
+    Ok(written.server)
+}
+
+fn path_of(root: &Path, name: &str) -> PathBuf {
+    root.join("model").join("mutants").join(format!("{name}.toml"))
+}
+
+/// Returns the seed of `simulate server` that a mutant's file names.
+///
+/// # Errors
+///
+/// If the mutant's file cannot be read.
+#[doc(hidden)]
+pub fn recorded_seed(root: &Path, name: &str) -> Result<Option<u64>> {
+    Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.seed)
+}
+
+/// Returns the strings with which a mutant's file filters the seeds of `simulate server`.
+///
+/// # Errors
+///
+/// If the mutant's file cannot be read.
+#[doc(hidden)]
+pub fn seed_filters(root: &Path, name: &str) -> Result<Vec<String>> {
+    Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.having)
+}
+
+/// Records a seed of `simulate server` in a mutant's file. If `seed` is `None`, removes the
+/// recorded seed.
+///
+/// # Errors
+///
+/// If the mutant's file cannot be read or written.
+#[doc(hidden)]
+pub fn record_seed(root: &Path, name: &str, seed: Option<u64>) -> Result<()> {
+    let path = path_of(root, name);
+    let text = with_seed(&std::fs::read_to_string(&path)?, seed);
+    std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Returns the text of a mutant's file with `seed` set on the line after the key `server`. All
+/// other lines are unchanged.
+fn with_seed(text: &str, seed: Option<u64>) -> String {
+    let sets = |line: &str, key| line.strip_prefix(key).is_some_and(|it| it.parse::<u64>().is_ok());
+    let mut lines = Vec::new();
+    for line in text.lines().filter(|it| !sets(it, "seed = ")) {
+        lines.push(line.to_owned());
+        lines.extend(seed.filter(|_| sets(line, "server = ")).map(|it| format!("seed = {it}")));
+    }
+    lines.join("\n") + "\n"
+}
+
+impl Mutant {
+    /// Applies the mutant to the text of its source file, and returns the result.
+    ///
+    /// # Errors
+    ///
+    /// If the text to replace does not occur exactly once, which means that the source has changed
+    /// and the mutant must be updated.
+    pub fn apply(&self, text: &str) -> Result<String> {
+        let count = text.matches(&self.find).count();
+        let (name, file) = (&self.name, self.file.display());
+        ensure!(count == 1, "mutant {name}: its text occurs {count} times in {file}, not once");
+        ensure!(self.find != self.replace, "mutant {name} changes nothing");
+        Ok(text.replacen(&self.find, &self.replace, 1))
+    }
+}
+
+/// Finds the workspace root. The search goes upward from the package's directory if cargo started
+/// the program, and otherwise from the current directory.
+///
+/// # Errors
+///
+/// If neither the starting directory nor any of its ancestors contains `model/mutants`.
+pub fn workspace_root() -> Result<PathBuf> {
+    let start = match std::env::var_os("CARGO_MANIFEST_DIR") {
+        Some(package) => PathBuf::from(package),
+        None => std::env::current_dir()?,
+    };
+    let found = start.ancestors().find(|it| it.join("model").join("mutants").is_dir());
+    let found = found.map(Path::to_owned);
+    found.with_context(|| {
+        format!("mutation testing needs Ringleader's source: run this command inside a checkout (there is no model/mutants in {} or above)", start.display())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mutant_names_one_check_that_kills_it() {
+        let parse = |rest: &str| {
+            let head = "rule = 'r'\nsource = 's'\nfile = 'f'\nfind = 'x'\nreplace = 'y'\n";
+            let written: Written = toml::from_str(&format!("{head}{rest}"))?;
+            written.into_mutant("m".into()).map(|mutant| mutant.check)
+        };
+        let simulator = parse("server = 20").unwrap();
+        assert_eq!((simulator.name(), simulator.expected()), ("simulator", "a promise"));
+        let test = parse("test = { package = 'p', target = 't', name = 'n' }").unwrap();
+        assert_eq!((test.name(), test.expected()), ("t", "n"));
+        let model = parse("model = 'crash'\nproperty = 'COMMIT-1'").unwrap();
+        assert_eq!((model.name(), model.expected()), ("crash", "COMMIT-1"));
+        for rest in ["", "model = 'crash'", "property = 'b'\nserver = 1"] {
+            let error = parse(rest).unwrap_err().to_string();
+            assert!(error.starts_with("it must name a model"), "{error}");
+        }
+        let error = parse("server = 1\nalso_in = ['crash']").unwrap_err();
+        assert_eq!(error.to_string(), "also_in needs a model");
+    }
+
+    #[test]
+    fn a_seed_replaces_the_earlier_one_and_nothing_else() {
+        let file =
+            |seed: &str| format!("find = '''\nseed = next'''\nserver = 9\n{seed}[cluster]\n");
+        assert_eq!(with_seed(&file(""), Some(3)), file("seed = 3\n"));
+        assert_eq!(with_seed(&file("seed = 3\n"), Some(4)), file("seed = 4\n"));
+        assert_eq!(with_seed(&file("seed = 3\n"), None), file(""));
+    }
+
+    #[test]
+    fn a_text_that_occurs_twice_is_refused() {
+        let mutant = Mutant {
+            name: "m".into(),
+            rule: String::new(),
+            source: String::new(),
+            file: "f".into(),
+            find: "x".into(),
+            replace: "y".into(),
+            check: Check::Simulator { seeds: 1 },
+            also_in: Vec::new(),
+            cluster: None,
+        };
+        assert_eq!(mutant.apply("axb").unwrap(), "ayb");
+        let error = mutant.apply("xx").unwrap_err().to_string();
+        assert_eq!(error, "mutant m: its text occurs 2 times in f, not once");
+        assert!(mutant.apply("").is_err());
+    }
+}

@@ -1,0 +1,796 @@
+//! The checker's adapter for Raft: client requests, the host, ghost state and reductions.
+
+pub mod catalog;
+
+mod bounds;
+#[doc(hidden)]
+pub mod describe;
+mod leases;
+#[doc(hidden)]
+pub mod log_replicas;
+#[doc(hidden)]
+pub mod membership;
+mod properties;
+#[doc(hidden)]
+pub mod relevance;
+mod repair;
+mod session_tokens;
+mod sessions;
+mod snapshot_sender;
+mod snapshots;
+mod triggers;
+mod votes;
+
+pub use leases::{Timed, a_majority_is_led, could_be_led};
+pub use membership::Members;
+pub(crate) use membership::{is_changed, is_settled};
+pub use properties::Outline;
+pub use repair::AfterLoss;
+pub use session_tokens::{Clients, Seen};
+
+use crate::world::clock::Clocks;
+use crate::world::history::{History, Moment, Value};
+use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
+use crate::world::protocol::{Concern, Property, Protocol, always, sometimes};
+use describe::{describe_event, describe_message, describe_node};
+use properties::unbroken;
+use ringleader_core::group::{
+    AnnounceCommit, Answer, Ask, AtElection, Change, Config, Group, Log, Message, Payload, Rename,
+    Request, Timer, Told, Trim, invariant,
+};
+use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
+use ringleader_core::quorum::ReplicaSet;
+
+/// The first request id for reads. The ids of writes start at 1.
+const FIRST_READ: u64 = 100;
+/// The first leader in the models that cut links.
+const FIRST_LEADER: ReplicaId = ReplicaId(0);
+
+/// A bounded model of one Raft group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GroupProtocol {
+    /// The number of replicas.
+    pub replicas: u8,
+    /// The last term in which a replica may campaign.
+    pub terms: u64,
+    /// The maximum number of commands that clients submit.
+    pub commands: u8,
+    /// The maximum number of commands in one request.
+    pub commands_together: u8,
+    /// The maximum number of reads. The client history is recorded only if this is not zero.
+    pub reads: u8,
+    /// Whether the heartbeat timers of leaders fire. Safety checks need no heartbeats, because the
+    /// modeled network never loses a message permanently.
+    pub heartbeats: bool,
+    /// The first action of a new leader.
+    pub at_election: AtElection,
+    /// The policy for telling followers that the commit index has advanced.
+    pub announce_commit: AnnounceCommit,
+    /// The maximum number of entries in one append.
+    pub append_entries_max: u64,
+    /// Whether any prefix of an append's entries, including the empty prefix, may arrive in its
+    /// place. This covers every possible limit on entries or bytes in a single model.
+    pub cut_anywhere: bool,
+    /// The maximum number of entries in flight to one peer. A value of 1 turns off pipelining: the
+    /// leader waits for the peer's acknowledgment before it sends anything new.
+    pub inflight_entries_max: u64,
+    /// The initial members, and the planned membership changes.
+    pub members: Members,
+    /// The policy for trimming the start of the log.
+    pub trim: Trim,
+    /// The settings for models with clocks.
+    pub time: Timed,
+    /// The log replicas, which hold a log but no state, as a bit mask. They must have the highest
+    /// ids, unless membership changes.
+    pub log_replicas: u8,
+    /// The replicas that may lose their disks, as a bit mask.
+    pub mortal: u8,
+    /// The fate of a replica after it has lost its disk.
+    pub after_loss: AfterLoss,
+    /// The maximum number of times that clients resend a command or end their sessions.
+    pub retries: u8,
+    /// Whether the requests come from a single client or from unrelated clients.
+    pub clients: Clients,
+    /// Whether [`Message::NewerTerm`] is an implicit message, delivered by the step *hear*. False
+    /// only in worlds that do not garbage-collect obsolete messages.
+    pub hearsay: bool,
+}
+
+/// The state that a node's host keeps outside the Raft machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Host {
+    /// The pending writes, each of which completes when its entry is applied.
+    writes: Vec<(RequestId, LogIndex)>,
+    /// Reads that wait for an index to be applied.
+    reads: Vec<(RequestId, LogIndex)>,
+    /// The last entry applied.
+    applied: LogIndex,
+    /// The state machine's storage, which is modeled only where logs may be incomplete.
+    storage: snapshots::Storage,
+    snapshot_transfer: repair::SnapshotTransfer,
+}
+
+/// An event that a step reports for the history.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Event {
+    /// A client invoked an operation or received its response.
+    Client(Moment),
+    /// A write was answered.
+    Answered(Value),
+    /// A replica learned that these entries of its log are committed. The first entry follows the
+    /// given index.
+    Committed(LogIndex, Vec<invariant::Committed<Value>>),
+    /// A client asked for a command.
+    AskedToWrite,
+    /// A client asked to read.
+    AskedToRead,
+    /// An operator asked for a change of the group.
+    AskedToChange,
+    /// A client asked for an eventual read.
+    AskedToPeek,
+    /// An eventual read was answered.
+    Peeked {
+        /// The value returned.
+        value: Option<Value>,
+        /// Whether the replica that answered believed itself to be the leader.
+        leads: bool,
+    },
+    /// A host requested a leadership transfer.
+    AskedToTransfer,
+    /// A client resent a command, or the expiry of its session was requested.
+    AskedAgain {
+        /// Whether the request was to expire the session.
+        expire: bool,
+    },
+    /// A leader answered a request itself, without involving the state machine.
+    Ended(RequestId, Answer),
+}
+
+/// The ghost state: the history that the properties need.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Ghost {
+    /// Every entry that any replica has ever considered committed, by index.
+    pub committed: Vec<invariant::Committed<Value>>,
+    /// The number of commands requested so far. The `k`-th command has the value `k`.
+    pub commands: u8,
+    /// The number of reads requested so far.
+    pub reads: u8,
+    /// The number of membership changes requested so far.
+    pub changes: u8,
+    /// The number of retries so far, including requests to end the sessions.
+    pub retries: u8,
+    /// The number of `retries` that were requests to end the sessions.
+    pub ends: u8,
+    /// Whether a write was acknowledged although no leader had committed it.
+    pub answered_uncommitted: bool,
+    /// The number of eventual reads requested so far.
+    pub peeks: u8,
+    /// The number of leadership transfers requested so far.
+    pub transfers: u8,
+    /// Whether an eventual read returned a value that no leader had committed.
+    pub peeked_uncommitted: bool,
+    /// Whether an eventual read returned a value at a replica other than a leader.
+    pub peeked_at_a_follower: bool,
+    /// The history of the clients' operations.
+    pub history: History,
+    /// The client's observations, in models with a single client.
+    pub seen: Seen,
+}
+
+/// Derived facts about a replica, computed once per node state.
+#[derive(Debug)]
+pub struct View<C = Value> {
+    /// The log in memory, with every payload.
+    log: Log<C>,
+    /// The machine as it would recover from a crash in this state.
+    recovered: Group<C>,
+}
+
+impl<C: relevance::Command> View<C> {
+    /// Creates a view from a replica's log in memory and the machine that it would recover after a
+    /// crash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(log: Log<C>, recovered: Group<C>) -> Self {
+        Self { log, recovered }
+    }
+
+    /// Returns the lowest term that this replica can ever have again, allowing for a crash if
+    /// `may_crash` is true.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
+        if may_crash { machine.term().min(self.recovered.term()) } else { machine.term() }
+    }
+}
+
+const MARKS: [&str; 7] = [
+    "a crash lost a write on its way",
+    "a follower replaced conflicting entries",
+    "a follower objected to an append",
+    "a leader was deposed with open requests",
+    "an entry was committed before the leader's own write",
+    "a candidate gave way to a leader of its term",
+    "a candidate pulled entries",
+];
+const _: () = assert!(MARK_LOST_WRITE == 0);
+
+impl Protocol for GroupProtocol {
+    type Machine = Group<Value>;
+    type Host = Host;
+    type Event = Event;
+    type Ghost = Ghost;
+    type View = View;
+    type Outline = Outline;
+
+    fn nodes(&self) -> u8 {
+        self.replicas
+    }
+
+    fn interchangeable(&self) -> u8 {
+        let storage = self.interchangeable_sets()[0];
+        (0..self.replicas).find(|&id| !storage.contains(ReplicaId(id))).unwrap_or(self.replicas)
+    }
+
+    /// Groups the replicas to which the bounds give the same role. A Raft configuration contains
+    /// either all replicas of such a set or none, so messages and histories need no renaming.
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
+        let is_named = |id: ReplicaId| {
+            let changes = |it: &Change| matches!(*it, Change::Add(its) | Change::AddLog(its) | Change::Remove(its) if its == id);
+            self.members.plan.iter().any(changes)
+                || !self.first_voters().contains(id)
+                || self.mortal & 1 << id.0 != 0
+                || leases::is_named(self, id)
+        };
+        let alike = || ReplicaSet::first(self.replicas).iter().filter(|&id| !is_named(id));
+        let of_kind =
+            |is_log| alike().filter(|&id| self.log_only().contains(id) == is_log).collect();
+        vec![of_kind(false), of_kind(true)]
+    }
+
+    fn config(&self, id: ReplicaId) -> Config {
+        Config {
+            id,
+            voters: self.first_voters(),
+            election_timeout: self.time.election_timeout,
+            heartbeat_interval: Tick(u64::from(self.time.clocks.is_prompt())),
+            append_entries_max: self.append_entries_max,
+            inflight_entries_max: self.inflight_entries_max,
+            at_election: self.at_election,
+            announce_commit: self.announce_commit,
+            timing: self.time.of(id),
+            trim: self.trim,
+            log_replicas: self.log_only(),
+        }
+    }
+
+    fn initial_ghost(&self) -> Ghost {
+        Ghost::default()
+    }
+
+    fn on_ask(&self, node: &mut Node<Self>, ask: Ask<Value>, out: &mut Outbox<Self>) {
+        match ask {
+            Ask::AnswerFrom { id, index } => node.host.writes.push((id, index)),
+            Ask::Apply { upto } => apply(self, node, upto, out),
+            Ask::ReadReady { id, index } => {
+                node.host.reads.push((id, index));
+                answer_reads(node, out);
+            }
+            Ask::SendRange { to, term, prev, last, commit } => {
+                let append = |entries| (to, Message::Append { term, prev, entries, commit });
+                out.sends.extend(stored(node, prev, last).map(append));
+            }
+            Ask::SendPulled { to, term, prev, last, log_end } => {
+                let commit = last.index;
+                let pulled = |entries| Message::Pulled { term, prev, entries, log_end, commit };
+                out.sends.extend(stored(node, prev, last).map(|it| (to, pulled(it))));
+            }
+            Ask::SendSnapshot { to, term, mark, part } => {
+                snapshots::send(node, (to, term), (mark, part), out);
+            }
+            Ask::Stage { .. } | Ask::Install { .. } => snapshots::receive(node, ask),
+        }
+    }
+
+    fn host_hears(
+        &self,
+        node: &mut Node<Self>,
+        from: ReplicaId,
+        message: &Message<Value>,
+        out: &mut Outbox<Self>,
+    ) -> bool {
+        repair::hear(self, node, (from, message), out)
+    }
+
+    fn on_answer(&self, id: RequestId, answer: Answer, out: &mut Outbox<Self>) {
+        out.mark(3);
+        out.events.push(Event::Ended(id, answer));
+    }
+
+    fn tells_unasked(&self, machine: &Group<Value>) -> Option<Told> {
+        let upto = machine.releasable();
+        let lets_go = machine.is_log_replica() && !machine.is_halted();
+        (lets_go && upto > machine.log().released()).then_some(Told::Applied(upto))
+    }
+
+    fn after_step(&self, before: &Group<Value>, node: &Node<Self>, out: &mut Outbox<Self>) {
+        let after = &node.machine;
+        if self.cut_anywhere {
+            add_prefixes(&mut out.sends);
+        }
+        leases::watch(self, (before, after), out);
+        snapshot_sender::watch((before, after), out);
+        if let Err(broken) = invariant::replica_is_sound(after) {
+            out.violate(broken);
+        }
+        // Check against the actual disk, not against the machine's record of what is durable.
+        let applied = after.applying();
+        // While a snapshot is being installed, the log starts after the last applied entry.
+        let has_state = !after.is_installing() && !after.is_log_replica();
+        if has_state && node.disk.log.term_at(applied) != after.log().term_at(applied) {
+            out.violate("APPLY-1: what is applied is on the disk");
+        }
+        if after.is_leader() && node.disk.term != after.term() {
+            out.violate("ELECTION-2: a leader's own vote is on the disk");
+        }
+        if after.commit() > before.commit() {
+            let log = node.intended_disk().log;
+            let entries = (1..=after.commit().0).filter_map(|index| log.entry(LogIndex(index)));
+            let in_term = after.term();
+            let committed = entries.map(|entry| invariant::Committed { entry, in_term }).collect();
+            // Insert the event first, so that the commit precedes any response that depends on it.
+            out.events.insert(0, Event::Committed(log.start().index, committed));
+        }
+        let common = before.log().last().min(after.log().last());
+        if after.log().last() < before.log().last()
+            || before.log().term_at(common) != after.log().term_at(common)
+        {
+            out.mark(1);
+        }
+        if out.sends.iter().any(|(_, message)| matches!(message, Message::Rejected { .. })) {
+            out.mark(2);
+        }
+        if after.is_leader() && after.commit() > after.durable_end() {
+            out.mark(4);
+        }
+        if before.is_candidate()
+            && !after.is_candidate()
+            && !after.is_leader()
+            && before.term() == after.term()
+        {
+            out.mark(5);
+        }
+        if self.log_replicas != 0 && after.is_candidate() && after.log().end() > before.log().end()
+        {
+            out.mark(6);
+        }
+    }
+
+    fn on_send(
+        &self,
+        from: &Node<Self>,
+        to: ReplicaId,
+        message: &Message<Value>,
+    ) -> Option<&'static str> {
+        let durable = invariant::promise_is_durable(&from.disk, to, message);
+        let broken =
+            (!durable).then_some("ELECTION-2: a promise is durable before anybody can see it");
+        broken.or_else(|| leases::on_send(from, to, message))
+    }
+
+    fn remember(&self, ghost: &mut Ghost, _: ReplicaId, event: &Event) {
+        if self.clients != Clients::Unrelated {
+            session_tokens::remember(ghost, event);
+        }
+        match event {
+            Event::AskedToWrite => ghost.commands += 1,
+            Event::AskedToRead => ghost.reads += 1,
+            Event::AskedToChange => ghost.changes += 1,
+            Event::AskedToPeek => ghost.peeks += 1,
+            Event::AskedToTransfer => ghost.transfers += 1,
+            Event::Peeked { value, leads } => {
+                let committed = |value: Value| {
+                    let command = Payload::Command(value);
+                    ghost.committed.iter().any(|it| it.entry.payload == command)
+                };
+                ghost.peeked_uncommitted |= value.is_some_and(|value| !committed(value));
+                ghost.peeked_at_a_follower |= value.is_some() && !leads;
+            }
+            Event::AskedAgain { expire } => {
+                ghost.retries += 1;
+                ghost.ends += u8::from(*expire);
+            }
+            Event::Client(moment) => {
+                if self.reads > 0 {
+                    ghost.history.push(*moment);
+                }
+            }
+            Event::Committed(start, entries) => {
+                let known = ghost.committed.len() - usize::try_from(start.0).expect("a short log");
+                ghost.committed.extend(entries.iter().skip(known).cloned());
+            }
+            Event::Answered(value) => {
+                let command = Payload::Command(*value);
+                let committed = ghost.committed.iter().any(|it| it.entry.payload == command);
+                ghost.answered_uncommitted |= !committed;
+            }
+            // The operation stays open in the history, because it may or may not have taken effect.
+            Event::Ended(..) => {}
+        }
+    }
+
+    fn may_fire(&self, machine: &Group<Value>, timer: Timer) -> bool {
+        match timer {
+            Timer::Election => !machine.is_leader() && leases::may_campaign(self, machine),
+            Timer::Heartbeat => machine.is_leader() && leases::may_beat(self, machine),
+            Timer::Quorum | Timer::Transfer => machine.is_leader(),
+        }
+    }
+
+    fn requests(&self, ghost: &Ghost, node: &Node<Self>) -> Vec<(RequestId, Request<Value>)> {
+        let mut requests = Vec::new();
+        if node.machine.is_leader() {
+            let first = ghost.commands + 1;
+            if first <= self.commands && leases::is_its_turn(self, &node.machine, first) {
+                requests.push((RequestId(u64::from(first)), Request::Write(first)));
+            }
+            for last in first + 1..=self.commands.min(ghost.commands + self.commands_together) {
+                let together = Request::WriteAll((first..=last).collect());
+                requests.push((RequestId(u64::from(first)), together));
+            }
+            if ghost.reads < self.reads && leases::is_its_turn(self, &node.machine, 1) {
+                requests.push((RequestId(FIRST_READ + u64::from(ghost.reads)), Request::Read));
+            }
+        }
+        requests.extend(membership::requests(self, ghost, node));
+        requests.extend(leases::requests(self, (ghost.peeks, ghost.transfers), node));
+        requests.extend(sessions::requests(self, ghost, node));
+        session_tokens::restrict(self.clients, &ghost.seen, &mut requests);
+        requests
+    }
+
+    fn invoked(&self, id: RequestId, request: &Request<Value>) -> Vec<Event> {
+        if let Some(again) = sessions::invoked(id, request) {
+            return again;
+        }
+        let asked =
+            |id, value| [Event::AskedToWrite, Event::Client(Moment::WriteInvoked(id, value))];
+        match request {
+            Request::Write(value) => asked(id, *value).into(),
+            Request::WriteAll(values) => {
+                let ids = (id.0..).map(RequestId);
+                ids.zip(values).flat_map(|(id, &value)| asked(id, value)).collect()
+            }
+            Request::Read => vec![Event::AskedToRead, Event::Client(Moment::ReadInvoked(id))],
+            Request::ReadEventual | Request::ReadAfter(_) => vec![Event::AskedToPeek],
+            Request::Transfer { .. } => vec![Event::AskedToTransfer],
+            Request::Change(_) => membership::invoked(),
+        }
+    }
+
+    fn view(&self, node: &Node<Self>) -> View {
+        View::new(node.intended_disk().log, node.recovered_machine(self))
+    }
+
+    fn outline(&self, (node, view): (&Node<Self>, &View)) -> Outline {
+        Outline::of(self, node, view)
+    }
+
+    /// Classifies a message as obsolete only if its receiver would ignore it in this state and in
+    /// every later state, even after a crash. The rules rely on two facts: durable terms and votes
+    /// never regress, and `matched` never decreases within a term.
+    fn concerns(
+        &self,
+        from: ReplicaId,
+        message: &Message<Value>,
+        (to, view): (&Node<Self>, &View),
+        may_crash: bool,
+    ) -> Concern {
+        if let Some(concern) = repair::concerns(self, message, to) {
+            return concern;
+        }
+        let is_of_its_reign = to.machine.is_leader() && message.term() == to.machine.term();
+        if is_of_its_reign && self.members.may_return(from)
+            || log_replicas::may_refuse_later(self, message, &to.machine)
+            || leases::may_end_a_poll(self, message, &to.machine, may_crash)
+        {
+            return Concern::Acts;
+        }
+        let minds_leader = votes::leader_matters(self);
+        let may_pull = self.log_replicas != 0;
+        let to =
+            relevance::To { machine: &to.machine, disk: &to.disk, view, minds_leader, may_pull };
+        relevance::receiver(from, message, &to, may_crash)
+    }
+
+    fn awaits(
+        &self,
+        (from, view): (&Node<Self>, &View),
+        message: &Message<Value>,
+        to: ReplicaId,
+        may_crash: bool,
+    ) -> bool {
+        // A rejection normally becomes obsolete when its sender reaches a later term, but a sender
+        // that can lose its disk may forget that term.
+        matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
+            || self.members.may_return(to) && from.machine.is_leader()
+            || relevance::sender((&from.machine, view), message, to, may_crash)
+    }
+
+    fn gist(
+        &self,
+        message: &Message<Value>,
+        (_, view): (&Node<Self>, &View),
+    ) -> Option<Message<Value>> {
+        relevance::gist(message, view)
+    }
+
+    fn forgets_waiting(&self) -> bool {
+        true
+    }
+
+    fn keeps_promises(&self) -> bool {
+        self.mortal == 0 && !self.members.may_change()
+    }
+
+    fn asked_upto(&self, node: (&Node<Self>, &View), may_crash: bool) -> u64 {
+        votes::asked_upto(node, may_crash).0
+    }
+
+    fn asks_in(&self, message: &Message<Value>) -> Option<u64> {
+        matches!(message, Message::RequestVote { .. }).then_some(message.term().0)
+    }
+
+    fn forget_promises(&self, node: &Node<Self>, upto: u64) -> Node<Self> {
+        votes::forget_votes(node, Term(upto))
+    }
+
+    fn tidy(&self, node: &mut Node<Self>) {
+        if !votes::leader_matters(self) {
+            node.machine.forget_leader();
+        }
+    }
+
+    fn clocks(&self) -> Clocks {
+        self.time.clocks
+    }
+
+    /// Lets only leaders have slow clocks, unless `every_rate` is set. A follower's clock only
+    /// decides when its lease promise expires, and the promise only makes the follower ignore
+    /// messages that the network may lose anyway. A fast follower clock therefore allows every
+    /// behavior that a slow one does.
+    fn may_be_slow(&self, node: &Node<Self>) -> bool {
+        self.time.every_rate || node.machine.is_leader()
+    }
+
+    fn ticks_together(&self) -> bool {
+        !self.time.every_rate
+    }
+
+    /// Allows a pause only for a leader that holds a lease, because only such a leader answers
+    /// reads locally.
+    fn may_pause(&self, node: &Node<Self>) -> bool {
+        node.machine.holds_lease(node.now())
+    }
+
+    fn cuts_links(&self) -> bool {
+        self.time.cuts
+    }
+
+    /// Allows a cut only while this node regards the first leader as its leader. A link to a
+    /// follower may be cut between the leader's first entry and its first heartbeat, and a link to
+    /// the leader at any time. In a larger group, only the links among the leader and two followers
+    /// are cut, since they include every kind of link.
+    fn may_cut(&self, node: &Node<Self>, from: ReplicaSet) -> bool {
+        let machine = &node.machine;
+        let early = machine.is_leader() || machine.commit() == LogIndex::ZERO;
+        let among_three = from.iter().chain([node.id]).all(|id| id.0 < 3);
+        machine.leader() == Some(FIRST_LEADER) && early && among_three
+    }
+
+    fn rename_request(
+        &self,
+        request: &Request<Value>,
+        name: &dyn Fn(ReplicaId) -> ReplicaId,
+    ) -> Request<Value> {
+        match request {
+            Request::Transfer { to } => Request::Transfer { to: name(*to) },
+            // A replica that a change names is interchangeable with no other.
+            Request::Change(_)
+            | Request::Write(_)
+            | Request::WriteAll(_)
+            | Request::Read
+            | Request::ReadAfter(_)
+            | Request::ReadEventual => request.clone(),
+        }
+    }
+
+    fn is_hearsay(&self, message: &Message<Value>) -> bool {
+        self.hearsay
+            && !self.time.clocks.is_prompt()
+            && matches!(message, Message::NewerTerm { .. })
+    }
+
+    /// The property `MACHINE` covers every violation that no other property names.
+    fn reports_halts(&self) -> bool {
+        true
+    }
+
+    fn may_observe_silence(&self) -> bool {
+        false
+    }
+
+    fn has_hearsay(&self) -> bool {
+        true
+    }
+
+    /// Returns the implicit form of [`Message::NewerTerm`], whose only effect is to tell its
+    /// receiver of a durable term. This over-approximates the protocol, because a replica may learn
+    /// the term without first sending a message.
+    fn hearsay(&self, from: &Node<Self>) -> Option<Message<Value>> {
+        Some(Message::NewerTerm { term: from.disk.term }).filter(|it| self.is_hearsay(it))
+    }
+
+    fn minds_hearsay(&self, to: &Node<Self>, message: &Message<Value>) -> bool {
+        let machine = &to.machine;
+        let acts_on_term = machine.is_leader() || machine.is_candidate() || machine.is_asking();
+        acts_on_term && message.term() > machine.term()
+    }
+
+    fn is_told(&self, from: &Node<Self>, to: &Node<Self>) -> bool {
+        relevance::heartbeat_meets_a_later_term(&to.machine, &from.machine)
+    }
+
+    fn rename(&self, node: &Node<Self>, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
+        let pending = node.pending.iter().map(|write| write.rename(name)).collect();
+        let (machine, disk) = (node.machine.rename(name), node.disk.rename(name));
+        let mut renamed = node.renamed(machine, disk, pending, name);
+        renamed.host.storage = node.host.storage.rename(name);
+        renamed
+    }
+
+    fn after_crash(&self, node: &Node<Self>) -> (Host, LogIndex) {
+        snapshots::after_crash(node)
+    }
+
+    fn has_chores(&self) -> bool {
+        self.trim == Trim::BelowEveryCheckpoint || self.mortal != 0
+    }
+
+    fn chores(&self, node: &Node<Self>) -> Vec<u8> {
+        snapshots::chores(self, node)
+    }
+
+    fn do_chore(&self, node: &mut Node<Self>, chore: u8, out: &mut Outbox<Self>) {
+        snapshots::do_chore(self, node, chore, out);
+    }
+
+    fn describe_chore(&self, chore: u8) -> String {
+        snapshots::describe_chore(chore)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        properties::of(self)
+    }
+
+    fn marks(&self) -> &'static [&'static str] {
+        // The last mark is reachable only with a log replica.
+        &MARKS[..MARKS.len() - usize::from(self.log_replicas == 0)]
+    }
+
+    fn describe_message(&self, message: &Message<Value>) -> String {
+        repair::describe(message).unwrap_or_else(|| describe_message(message))
+    }
+
+    fn describe_request(&self, request: &Request<Value>) -> String {
+        match request {
+            Request::Write(value) => format!("client: write {value}"),
+            Request::WriteAll(values) => format!("client: write {values:?}"),
+            Request::Read => "client: read".to_owned(),
+            Request::ReadEventual => "client: eventual read".to_owned(),
+            Request::ReadAfter(token) => format!("client: read, having seen entry {}", token.0),
+            Request::Transfer { to } => format!("host: let {} lead", to.0),
+            Request::Change(change) => membership::describe_change(*change),
+        }
+    }
+
+    fn describe_event(&self, event: &Event) -> Option<String> {
+        describe_event(event)
+    }
+
+    fn describe_timer(&self, timer: Timer) -> String {
+        match timer {
+            Timer::Election => "no leader heard: campaigns".to_owned(),
+            Timer::Heartbeat => "heartbeat".to_owned(),
+            Timer::Quorum => "no majority heard".to_owned(),
+            Timer::Transfer => "the transfer takes too long".to_owned(),
+        }
+    }
+
+    fn describe_node(&self, node: &Node<Self>) -> String {
+        describe_node(node)
+    }
+}
+
+/// Adds a copy of each append for every prefix of its entries. The network may then deliver any of
+/// the copies.
+fn add_prefixes(sends: &mut Vec<(ReplicaId, Message<Value>)>) {
+    for (to, mut message) in sends.clone() {
+        while let Message::Append { entries, .. } = &mut message
+            && entries.pop().is_some()
+        {
+            let shorter = (to, message.clone());
+            if !sends.contains(&shorter) {
+                sends.push(shorter);
+            }
+        }
+    }
+}
+
+/// Applies the committed entries up to `upto`, and answers the writes and reads that were waiting
+/// for them.
+fn apply(
+    protocol: &GroupProtocol,
+    node: &mut Node<GroupProtocol>,
+    upto: LogIndex,
+    out: &mut Outbox<GroupProtocol>,
+) {
+    let log = node.intended_disk().log;
+    if protocol.trim == Trim::BelowEveryCheckpoint || protocol.after_loss == AfterLoss::Repaired {
+        node.host.storage.apply(&log, (node.host.applied, upto));
+    }
+    node.host.applied = upto;
+    let writes = std::mem::take(&mut node.host.writes);
+    for (id, index) in writes {
+        if index > upto {
+            node.host.writes.push((id, index));
+            continue;
+        }
+        if let Some(Payload::Command(value)) = log.payload(index) {
+            out.events.push(Event::Answered(*value));
+        }
+        out.events.push(Event::Client(Moment::WriteReturned(id)));
+    }
+    answer_reads(node, out);
+    out.tell.push_back(Told::Applied(upto));
+}
+
+fn answer_reads(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
+    let applied = node.host.applied;
+    let (ready, waiting): (Vec<_>, Vec<_>) =
+        std::mem::take(&mut node.host.reads).into_iter().partition(|&(_, index)| index <= applied);
+    node.host.reads = waiting;
+    if ready.is_empty() {
+        return;
+    }
+    let log = node.intended_disk().log;
+    let value = (1..=applied.0).rev().find_map(|index| match log.payload(LogIndex(index)) {
+        Some(Payload::Command(value)) => Some(*value),
+        Some(Payload::NoOp | Payload::Members(_)) | None => None,
+    });
+    let leads = node.machine.is_leader();
+    let returned = |(id, _)| {
+        if leases::is_peek(id) {
+            Event::Peeked { value, leads }
+        } else {
+            Event::Client(Moment::ReadReturned(id, value))
+        }
+    };
+    out.events.extend(ready.into_iter().map(returned));
+}
+
+fn holds(log: &Log<Value>, end: LogEnd) -> bool {
+    log.term_at(end.index) == Some(end.term)
+}
+
+/// Returns the entries after `prev` up to `last`, or `None` unless the node's log contains both
+/// `prev` and `last`.
+fn stored(
+    node: &Node<GroupProtocol>,
+    prev: LogEnd,
+    last: LogEnd,
+) -> Option<Vec<ringleader_core::group::Entry<Value>>> {
+    let log = node.intended_disk().log;
+    let count = last.index.0 - prev.index.0;
+    (holds(&log, prev) && holds(&log, last)).then(|| log.entries_after(prev.index, count))
+}

@@ -1,0 +1,55 @@
+//! Models of Dynamo mode. They run [`Peer`](ringleader_protocols::dynamo::Peer), as the server does.
+
+mod catalog;
+mod counters;
+mod gossip;
+mod hints;
+mod history;
+mod merkle;
+mod observed;
+mod scenario;
+mod world;
+
+pub use catalog::catalog;
+pub use observed::Event;
+pub use scenario::{Entry, Scenario};
+pub use world::{Packet, Step, World};
+
+use crate::Spec;
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let mut specs: Vec<Spec> = catalog().into_iter().map(Entry::build).collect();
+    specs.extend([counters::spec(), gossip::spec(), hints::spec(), merkle::spec()]);
+    specs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Tier;
+    use ringleader_protocols::dynamo::{Conflicts, Guarantee};
+
+    #[test]
+    #[ignore = "slow"]
+    fn the_quick_models_give_their_expected_results() {
+        specs().iter().filter(|spec| spec.tier == Tier::Quick).for_each(Spec::assert);
+    }
+
+    /// The `dynamo-guarantee` models show that each setting provides the guarantee that the API
+    /// reports for it. This test shows the converse: no setting that is reported as `eventual`
+    /// provides the table's stronger guarantee.
+    #[test]
+    fn every_eventual_setting_has_a_counterexample() {
+        for (conflicts, promise) in
+            [(Conflicts::Siblings, Guarantee::Causal), (Conflicts::Strong, Guarantee::Strong)]
+        {
+            for setting in catalog::settings(conflicts, 3) {
+                if setting.0.guarantee(setting.1) == Guarantee::Eventual {
+                    let mut scenario = catalog::write_then_read(vec![setting]);
+                    scenario.promise = Some(promise);
+                    scenario.spec("eventual", "").expect("KV-5").build().assert();
+                }
+            }
+        }
+    }
+}

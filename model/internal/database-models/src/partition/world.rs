@@ -1,0 +1,484 @@
+//! The world of the partition models, which combines nodes, clients and the control plane. It
+//! defines the possible events and their effects.
+
+use super::client::{Client, Operation};
+use super::content::{Command, Content};
+use super::control::{self, Control, Step};
+use super::journal::{Fact, Journal};
+use super::node::{Envelope, Node, Options, Output};
+use super::properties::{self, History, Witness};
+use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
+use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
+use ringleader_core::ids::{ReplicaId, RequestId, Term, Tick};
+use ringleader_core::machine::Input;
+use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
+use ringleader_protocols::keyspace::range::Token;
+use ringleader_protocols::keyspace::{Descriptor, Owners};
+use stateright::Property;
+use std::collections::BTreeSet;
+
+/// The first partition, on nodes 0 to 2. Node 0 leads it.
+pub(super) const ROOT: GroupId = GroupId::FIRST_PARTITION;
+/// The control plane's column in a trace, after those of the nodes.
+pub(super) const CONTROL: u8 = 4;
+/// The id of every node's first store.
+pub(super) const STORE: u64 = 1;
+/// The last term in which a replica may campaign.
+pub(super) const TERM_MAX: Term = Term(6);
+/// The id of the control plane's requests, whose answers are ignored.
+pub(super) const UNHEARD: RequestId = RequestId(u64::MAX - 1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Restart,
+    /// The node is cut off from the network, and may or may not return.
+    Isolate,
+    /// Node 0, the first leader, is isolated for good.
+    Depose,
+    /// The node comes back with a new, empty store.
+    Wipe,
+}
+
+/// The bounds of one model.
+#[derive(Clone, Copy)]
+pub(super) struct Partitions {
+    pub(super) nodes: u8,
+    pub(super) options: Options,
+    /// Whether node 1 holds a log replica of the first partition.
+    pub(super) has_log_replica: bool,
+    /// Whether node 2 is isolated at the start. Leaders may then give up on that node.
+    pub(super) has_absent_node: bool,
+    /// Whether the first step of the first plan, which is a split, is already complete in the
+    /// initial state.
+    pub(super) begins_split: bool,
+    pub(super) faults: &'static [Fault],
+    pub(super) plans: &'static [&'static [Step]],
+    /// The clients' scripts. The clients run one after another, each with a router that initially
+    /// knows only the first partition.
+    pub(super) clients: &'static [&'static [Operation]],
+    pub(super) witnesses: &'static [Witness],
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Nodes {
+    pub(super) all: Vec<Shared<Node>>,
+    pub(super) wiped: Option<u8>,
+    pub(super) control: Shared<Control>,
+    pub(super) clients: Shared<Vec<Client>>,
+    pub(super) history: Shared<History>,
+    pub(super) journal: Journal,
+}
+
+impl Nodes {
+    pub(super) fn ids(&self) -> std::ops::Range<u8> {
+        0..u8::try_from(self.all.len()).expect("a few nodes")
+    }
+
+    pub(super) fn on(&self, node: NodeId) -> &Node {
+        &self.all[usize::from(column(node))]
+    }
+}
+
+pub(super) fn column(node: NodeId) -> u8 {
+    u8::try_from(node.0).expect("a few nodes")
+}
+
+/// Returns the name of a trace column, for use in a sentence.
+pub(super) fn name_of(column: u8) -> String {
+    if column == CONTROL { "the control plane".to_owned() } else { format!("node {column}") }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Packet {
+    Raft(Message<Command>, Envelope),
+    PeerList(GroupId, PeerList),
+    Assign { group: GroupId, create: bool, parent: Option<GroupId>, peer_list: PeerList },
+    Propose(GroupId, Command),
+    Change(GroupId, Term, Change),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Event {
+    Timer(GroupId, Timer),
+    Flush,
+    GiveUpOn(GroupId, ReplicaId),
+    Fault(Fault),
+    Reconnect,
+    /// A client sends its operation to this node.
+    Request(usize, Operation),
+    ClientTimeout(usize),
+    /// The control plane takes a step of one plan.
+    Plan(usize, Step),
+    /// The control plane sends a node the peer list of a group.
+    Remind(u8, GroupId),
+}
+
+/// Returns the group's connected leader with the highest term, and its node.
+pub(super) fn leader(state: &State<Partitions>, group: GroupId) -> Option<(u8, &Group<Command>)> {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let replicas =
+        connected.filter_map(|id| Some((id, state.nodes.all[usize::from(id)].raft(group)?)));
+    replicas.filter(|(_, raft)| raft.is_leader()).max_by_key(|(_, raft)| raft.term())
+}
+
+/// Returns the node whose election timer fires first in a calm run, which is the highest-numbered
+/// node among those with the most recent log. As a result, a child's leader is seldom on the same
+/// node as its parent's leader.
+fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let replicas =
+        connected.filter_map(|id| Some((id, state.nodes.all[usize::from(id)].raft(group)?)));
+    let candidates = replicas.filter(|(_, raft)| raft.may_campaign());
+    candidates.max_by_key(|(_, raft)| raft.log().end()).map(|(id, _)| id)
+}
+
+/// Returns whether some connected replica has yet to learn that the leader's last entry is
+/// committed.
+fn has_news(state: &State<Partitions>, group: GroupId, leader: &Group<Command>) -> bool {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let mut replicas = connected.filter_map(|id| state.nodes.all[usize::from(id)].raft(group));
+    replicas.any(|raft| raft.commit() < leader.log().last())
+}
+
+impl Partitions {
+    /// Changes a node, and carries out its outputs.
+    fn on_node(state: &mut State<Self>, id: u8, change: impl FnOnce(&mut Node, &mut Vec<Output>)) {
+        let mut outputs = Vec::new();
+        change(&mut state.nodes.all[usize::from(id)], &mut outputs);
+        let only_sends = outputs.iter().all(|it| matches!(it, Output::Send(..)));
+        for output in outputs {
+            state.nodes.note_output(id, &output);
+            Self::carry_out(state, id, output);
+        }
+        if !only_sends {
+            state.nodes.note_store(id);
+        }
+        control::observe(state);
+    }
+
+    /// Carries out an output of node `id`.
+    pub(super) fn carry_out(state: &mut State<Self>, id: u8, output: Output) {
+        match output {
+            Output::Send(to, envelope, message) => {
+                state.network.send(id, column(to), Packet::Raft(message, envelope));
+            }
+            Output::Started(group, peer_id) => properties::on_started(state, group, peer_id),
+            Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
+            Output::Applied(group, view, _, effect) => {
+                properties::on_applied(state, group, view, Some(effect));
+            }
+            Output::Installed(group, view) => properties::on_applied(state, group, view, None),
+            Output::Answered(group, request, content, is_written) => {
+                let Some(client) = Self::asker(state, (id, group), request) else { return };
+                let token = client.script[0].token();
+                let holds = client.on_answer(group, &content, is_written);
+                state.require(
+                    if content.owns(token) { "LINEARIZABLE" } else { "REDIRECT-1" },
+                    holds,
+                );
+            }
+            Output::Failed(group, request, is_unknown) => {
+                if let Some(client) = Self::asker(state, (id, group), request) {
+                    client.on_failure(is_unknown);
+                }
+            }
+            Output::Halted(_) => state.require("COMMIT-3", false),
+            Output::Restarted => Self::fail_requests(state, |at| at.0 == id),
+            Output::Created(..) | Output::Flushed => {}
+        }
+    }
+
+    /// Records that a client has sent its current operation to node `id`. Returns the target group
+    /// and the request id.
+    pub(super) fn begin_attempt(
+        state: &mut State<Self>,
+        number: usize,
+        id: u8,
+    ) -> (GroupId, RequestId) {
+        let token = state.nodes.clients[number].script[0].token();
+        let value = state.nodes.history.value(token);
+        let client = &mut state.nodes.clients[number];
+        let group = client.owners.at(token).1;
+        client.waits_for = Some((id, group));
+        client.possible.insert(value);
+        (group, Self::request_id(number, client))
+    }
+
+    /// Returns the id of a client's current request.
+    pub(super) fn request_id(number: usize, client: &Client) -> RequestId {
+        RequestId((100 * number + client.script.len()) as u64)
+    }
+
+    /// Returns the client that is still waiting for this request, if any.
+    fn asker(
+        state: &mut State<Self>,
+        at: (u8, GroupId),
+        request: RequestId,
+    ) -> Option<&mut Client> {
+        let mut clients = state.nodes.clients.iter_mut().enumerate();
+        let asks = |(number, it): &(usize, &mut Client)| {
+            it.waits_for == Some(at) && Self::request_id(*number, it) == request
+        };
+        clients.find(asks).map(|(_, client)| client)
+    }
+
+    fn fail_requests(state: &mut State<Self>, at: impl Fn((u8, GroupId)) -> bool) {
+        let waiting = state.nodes.clients.iter_mut().filter(|it| it.waits_for.is_some_and(&at));
+        waiting.for_each(|client| client.on_failure(true));
+    }
+
+    pub(super) fn step(
+        state: &mut State<Self>,
+        id: u8,
+        group: GroupId,
+        input: Input<Group<Command>>,
+    ) {
+        Self::on_node(state, id, |node, out| node.step(group, input, out));
+    }
+
+    /// Delivers a client's request to a replica.
+    pub(super) fn ask(
+        state: &mut State<Self>,
+        (id, group): (u8, GroupId),
+        request: RequestId,
+        operation: Operation,
+    ) {
+        let raft = state.nodes.all[usize::from(id)].raft(group);
+        let has_lease = raft.is_some_and(|it| it.holds_lease(Tick(0)));
+        state.nodes.note(id, Fact::Asked { group, request, operation, has_lease });
+        Self::step(state, id, group, Input::Request { id: request, request: operation.request() });
+    }
+
+    fn replica_events(&self, state: &State<Self>, id: u8, group: GroupId) -> Vec<(Kind, Event)> {
+        let node = &state.nodes.all[usize::from(id)];
+        let (replica, mut events) = (&node.replicas[&group], Vec::new());
+        let (raft, is_connected) = (&replica.raft.group, state.network.is_connected(id));
+        if !raft.is_leader() {
+            let is_led = leader(state, group).is_some_and(|(_, it)| it.term() >= raft.term());
+            if is_connected && !is_led && raft.may_campaign() && raft.term() < TERM_MAX {
+                let kind =
+                    if favourite(state, group) == Some(id) { Kind::Fair } else { Kind::Fault };
+                events.push((kind, Event::Timer(group, Timer::Election)));
+            }
+            return events;
+        }
+        // With leases, each heartbeat begins a new round, so unrestricted heartbeats would make the
+        // model infinite. Allow one only if it tells a replica something new.
+        let may_beat =
+            is_connected && (self.options == Options::Small || has_news(state, group, raft));
+        events.extend(may_beat.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
+        let current = state.nodes.clients.iter().enumerate().find(|it| !it.1.script.is_empty());
+        if let Some((number, client)) = current.filter(|it| it.1.target() == Some(group))
+            && (is_connected || !client.has_timed_out)
+        {
+            let kind = if is_connected { Kind::Fair } else { Kind::Optional };
+            events.push((kind, Event::Request(number, client.script[0])));
+        }
+        let absent = state.network.isolated.filter(|it| self.has_absent_node && *it != id);
+        if let Some(member) = absent.and_then(|it| replica.record.roster.on_node(NodeId(it.into())))
+            && raft.log().start().index < node.durable.views[&group].0
+        {
+            events.push((Kind::Optional, Event::GiveUpOn(group, member.slot)));
+        }
+        events
+    }
+
+    fn node_events(&self, state: &State<Self>, id: u8) -> Vec<(Kind, Event)> {
+        let node = &state.nodes.all[usize::from(id)];
+        let replicas = node.replicas.keys();
+        let mut events: Vec<_> =
+            replicas.flat_map(|it| self.replica_events(state, id, *it)).collect();
+        if node.has_unstarted() {
+            events.push((Kind::Fair, Event::Flush));
+        } else if self.has_absent_node && *node.live != *node.durable {
+            events.push((Kind::Optional, Event::Flush));
+        }
+        let is_whole = state.network.isolated.is_none() && state.nodes.wiped.is_none();
+        let faults = self.faults.iter().filter(|fault| match fault {
+            Fault::Restart => true,
+            Fault::Isolate | Fault::Wipe => is_whole,
+            Fault::Depose => is_whole && id == 0,
+        });
+        events.extend(faults.map(|fault| (Kind::Fault, Event::Fault(*fault))));
+        if !state.network.is_connected(id) {
+            let may_return = !self.faults.contains(&Fault::Depose);
+            events.extend(may_return.then_some((Kind::Optional, Event::Reconnect)));
+            let clients = state.nodes.clients.iter().enumerate();
+            let waiting = clients.filter(|(_, it)| it.waits_for.is_some_and(|at| at.0 == id));
+            events.extend(waiting.map(|(number, _)| (Kind::Fair, Event::ClientTimeout(number))));
+        }
+        events
+    }
+
+    fn on_message(
+        state: &mut State<Self>,
+        (from, to): (u8, u8),
+        Envelope(group, sender, receiver, version): Envelope,
+        message: Message<Command>,
+    ) {
+        let Some(replica) = state.nodes.all[usize::from(to)].replicas.get(&group) else { return };
+        let admission = replica.record.admit(NodeId(from.into()), sender, receiver, version);
+        if admission.sends_roster {
+            let peer_list = replica.record.roster.clone();
+            state.network.send(to, from, Packet::PeerList(group, peer_list));
+        }
+        if admission.delivers {
+            Self::step(state, to, group, Input::Receive { from: sender.slot, message });
+        }
+    }
+
+    /// Builds the initial state, and records the facts of the setup script in `journal`.
+    pub(super) fn start_with(&self, journal: Journal) -> State<Self> {
+        let member = |node: u8| {
+            let is_log = self.has_log_replica && node == 1;
+            let slot = if is_log { Member::FIRST_LOG_SLOT } else { ReplicaId(node) };
+            Member::new(slot, NodeId(node.into()), STORE, u64::from(node) + 1)
+        };
+        let peer_list = PeerList::new(1, (0..3).map(member).collect());
+        let items = [10, 20, 30].map(|token| (Token(token), 0)).into();
+        let content = Content { descriptor: Some(Descriptor::WHOLE), items, children: Vec::new() };
+        let client = |script: &&'static [Operation]| Client {
+            owners: Owners::new(ROOT),
+            script,
+            waits_for: None,
+            has_timed_out: false,
+            possible: BTreeSet::new(),
+        };
+        let mut state = World::new(Nodes {
+            all: (0..self.nodes).map(|id| Node::new(id, STORE, self.options).into()).collect(),
+            wiped: None,
+            control: Control::default().into(),
+            clients: self.clients.iter().map(client).collect::<Vec<_>>().into(),
+            history: History::new(&content).into(),
+            journal,
+        });
+        state.nodes.control.peer_lists.insert(ROOT, peer_list.clone());
+        let initial_config = InitialConfig::new(ROOT, peer_list, Membership::default());
+        for id in 0..3 {
+            Self::on_node(&mut state, id, |node, out| {
+                node.fork(&initial_config, content.clone());
+                node.assign(ROOT, &initial_config.roster, true, out);
+                node.flush(out);
+            });
+        }
+        self.play(&mut state, 0, Event::Timer(ROOT, Timer::Election));
+        self.play(&mut state, 0, Event::Timer(ROOT, Timer::Heartbeat));
+        (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
+        state.network.isolated = self.has_absent_node.then_some(2);
+        state.nodes.control.plans = self.plans.to_vec();
+        if self.begins_split
+            && let step @ Step::Split(parent, _, child) = self.plans[0][0]
+        {
+            self.play(&mut state, CONTROL, Event::Plan(0, step));
+            self.play(&mut state, 0, Event::Timer(parent, Timer::Heartbeat));
+            (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
+            self.play(&mut state, 1, Event::Timer(child, Timer::Election));
+            self.play(&mut state, 1, Event::Timer(child, Timer::Heartbeat));
+        }
+        state
+    }
+}
+
+impl Cluster for Partitions {
+    type Nodes = Nodes;
+    type Packet = Packet;
+    type Event = Event;
+
+    fn start(&self) -> State<Self> {
+        self.start_with(Journal::default())
+    }
+
+    fn events(&self, state: &State<Self>) -> Vec<(Kind, u8, Event)> {
+        let mut events = Vec::new();
+        for id in state.nodes.ids() {
+            events.extend(self.node_events(state, id).into_iter().map(|(kind, it)| (kind, id, it)));
+            let groups = state.nodes.control.peer_lists.keys().copied();
+            let lacking = groups.filter(|group| control::lacks_peer_list(state, id, *group));
+            events.extend(lacking.map(|group| (Kind::Fair, CONTROL, Event::Remind(id, group))));
+        }
+        for (plan, steps) in state.nodes.control.plans.iter().enumerate() {
+            let step = steps.first().filter(|step| control::is_due(state, **step));
+            // `Unlist` must eventually happen, because a removed replica gets no more Raft messages
+            // and waits for a peer list that omits it.
+            let kind =
+                if matches!(step, Some(Step::Unlist(..))) { Kind::Fair } else { Kind::Optional };
+            events.extend(step.map(|step| (kind, CONTROL, Event::Plan(plan, *step))));
+        }
+        events
+    }
+
+    fn happen(&self, state: &mut State<Self>, id: u8, event: Event) {
+        match event {
+            Event::Timer(group, timer) => {
+                if timer == Timer::Election {
+                    let nodes = state.nodes.all.iter_mut();
+                    for replica in nodes.filter_map(|node| node.replicas.get_mut(&group)) {
+                        replica.raft.wait(self.options.silence());
+                        replica.raft.group.reset_polls();
+                    }
+                }
+                Self::step(state, id, group, Input::Timer(timer));
+            }
+            Event::Flush => Self::on_node(state, id, Node::flush),
+            Event::GiveUpOn(group, slot) => {
+                Self::step(state, id, group, Input::Told(Told::Gone(slot)));
+            }
+            Event::Fault(Fault::Isolate | Fault::Depose) => state.network.isolated = Some(id),
+            Event::Fault(Fault::Restart) => Self::on_node(state, id, Node::restart),
+            Event::Fault(Fault::Wipe) => {
+                state.nodes.wiped = Some(id);
+                Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1, self.options));
+                Self::fail_requests(state, |at| at.0 == id);
+            }
+            Event::Reconnect => state.network.isolated = None,
+            Event::Request(number, operation) => {
+                let (group, request) = Self::begin_attempt(state, number, id);
+                Self::ask(state, (id, group), request, operation);
+            }
+            Event::ClientTimeout(number) => {
+                state.nodes.clients[number].on_failure(true);
+                state.nodes.clients[number].has_timed_out = true;
+            }
+            Event::Plan(plan, step) => control::advance(state, plan, step),
+            Event::Remind(node, group) => control::send_peer_list(state, node, group),
+        }
+    }
+
+    fn receive(&self, state: &mut State<Self>, Letter { from, to, packet }: Letter<Packet>) {
+        let node = &state.nodes.all[usize::from(to)];
+        match packet {
+            Packet::Raft(message, envelope) => {
+                Self::on_message(state, (from, to), envelope, message);
+            }
+            Packet::PeerList(group, peer_list) => {
+                let ours = node.replicas.get(&group).map(|it| it.record.roster.clone());
+                if let Some(ours) = ours.filter(|ours| ours.version > peer_list.version) {
+                    state.network.send(to, from, Packet::PeerList(group, ours));
+                }
+                Self::on_node(state, to, |node, out| node.assign(group, &peer_list, false, out));
+            }
+            Packet::Assign { group, peer_list, create, parent } => {
+                let create = create && !control::awaits_fork(node, group, parent);
+                Self::on_node(state, to, |node, out| node.assign(group, &peer_list, create, out));
+            }
+            Packet::Propose(group, command) => {
+                Self::step(
+                    state,
+                    to,
+                    group,
+                    Input::Request { id: UNHEARD, request: Request::Write(command) },
+                );
+            }
+            Packet::Change(group, term, change) => {
+                if node.raft(group).is_some_and(|raft| raft.term() == term) {
+                    let request = Request::Change(change);
+                    Self::step(state, to, group, Input::Request { id: UNHEARD, request });
+                }
+            }
+        }
+    }
+
+    fn properties(&self) -> Vec<Property<Bounded<Self>>> {
+        properties::all(self)
+    }
+}

@@ -1,0 +1,74 @@
+//! Dynamo mode: leaderless replication of many keys. Every node runs one [`Peer`].
+//!
+//! The path of one put, in a table that keeps siblings:
+//!
+//! 1. Any node accepts the [`Request`] and becomes its coordinator. The [`Layout`] names the key's
+//!    N owners.
+//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new [`Dot`]. The
+//!    coordinator adds the value under that dot, and drops the siblings that the client's
+//!    [`Context`] covers.
+//! 3. The coordinator sends [`Message::Store`] to the owners. Each owner merges the object into its
+//!    own copy, and replies once that is durable. In a sloppy quorum, a fallback node stores a hint
+//!    in place of an owner that does not respond.
+//! 4. After W replies the client gets its [`Answer`].
+//! 5. The other owners catch up by hinted handoff, read repair or anti-entropy.
+//!
+//! A get sends [`Message::Fetch`] instead, joins R replies, and then repairs the replicas that were stale.
+//!
+//! | Module | Part |
+//! |---|---|
+//! | `clock`, `object` | dotted version vectors, last-write-wins, contexts and session tokens |
+//! | `ring`, `layout` | who owns a key, and the epochs of a ring change |
+//! | `healing` | ring changes while nodes are down |
+//! | `coordinator`, `replica` | reads and writes with N, R and W; read repair; ABD |
+//! | `handoff` | hinted handoff |
+//! | `merkle`, `repair` | anti-entropy and range transfer |
+//! | `collect` | tombstone collection |
+//! | `gossip` | heartbeats and suspicion |
+//!
+//! Source: `DeCandia` et al., "Dynamo", SOSP 2007; Attiya, Bar-Noy & Dolev 1995.
+//!
+//! Invariants, checked by the `dynamo` models:
+//! * `KV-1` an acknowledged write stays on some disk until a write that saw it replaces it.
+//! * `KV-2` an acknowledged write is durable on W distinct nodes.
+//! * `KV-3` once the faults end, the owners of a key converge and no hints remain.
+//! * `KV-4` a deleted or replaced value does not return.
+//! * `KV-5` a read keeps the [`Guarantee`] of its settings, even across a ring change.
+//! * `KV-6` a read with a session token returns nothing older than the token.
+//! * `KV-7` the Merkle leaves equal those computed from the replicas.
+//! * `KV-8` hints stay within their bound.
+//! * `KV-9` a running owner eventually gets its hints, even if another owner never answers.
+//! * `KV-10` a sloppy request does not wait for nodes that are suspected to be down.
+
+mod blob;
+mod collect;
+mod coordinator;
+mod gossip;
+mod handoff;
+mod healing;
+mod layout;
+mod merkle;
+mod message;
+mod object;
+mod peer;
+mod repair;
+mod replica;
+mod ring;
+mod storage;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use blob::{Blob, mix};
+pub use gossip::Gossip;
+pub use layout::{Layout, Progress};
+pub use merkle::Span;
+pub use message::{Action, Answer, Envelope, Failure, Input, Message, Output, Request, Timer};
+pub use object::{Context, Object, Stamp};
+pub use peer::{Config, Peer};
+pub use ring::{Member, Ring, SLOTS};
+pub use ringleader_core::causality::{Actor, Clock, Dot};
+pub use storage::{
+    Area, Counters, Durable, Key, MemoryStorage, Pending, Place, Record, Storage, Write,
+};
+pub use table::{Conflicts, Guarantee, Quorums, REPLICAS_MAX, Table};

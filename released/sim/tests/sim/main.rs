@@ -1,4 +1,0 @@
-//! The integration tests of the retired simulation, in one program.
-
-mod command;
-mod runs;
