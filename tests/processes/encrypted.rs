@@ -213,7 +213,6 @@ fn errors_name_what_is_wrong_with_a_certificate_or_a_key() {
             [read("ours.pem"), read("ours-node.pem")].concat(),
             "the chain is in the wrong order",
         ),
-        ("ours-node.pem", vec![0xff, 0xfe, b'-', 0], "it is UTF-16"),
         ("ours.pem", vec![0x30, 0x82, 1, 0], "convert it to PEM"),
     ] {
         let before = read(file);

@@ -14,8 +14,6 @@
 //! # }
 //! ```
 
-mod signature;
-
 use crate::connection::{Client, NoAnswer};
 use crate::outcome::{Outcome, Reason};
 use base64::Engine;
@@ -25,11 +23,11 @@ use http_body_util::Full;
 use hyper::header::HeaderValue;
 use hyper::{Method, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use ringleader_sigv4::Signer;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use signature::Credentials;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// The definition of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,7 +107,7 @@ pub struct Versions {
 /// A client of one node's `/kv` API.
 pub struct KvClient {
     client: Client,
-    credentials: Option<Credentials>,
+    signer: Option<Signer>,
 }
 
 fn escape(bytes: &[u8]) -> String {
@@ -131,7 +129,7 @@ impl KvClient {
     /// Creates a client that waits at most `timeout` for each answer.
     #[must_use]
     pub fn new(node: SocketAddr, timeout: Duration) -> Self {
-        Self { client: Client::new(node, timeout), credentials: None }
+        Self { client: Client::new(node, timeout), signer: None }
     }
 
     /// Signs every request with Signature Version 4, for a node that has `credentials`.
@@ -145,10 +143,7 @@ impl KvClient {
     ) -> Self {
         let [access_key, secret_key, region] = [access_key, secret_key, region].map(str::to_owned);
         let session_token = session_token.map(str::to_owned);
-        Self {
-            credentials: Some(Credentials { access_key, secret_key, session_token, region }),
-            ..self
-        }
+        Self { signer: Some(Signer { access_key, secret_key, session_token, region }), ..self }
     }
 
     /// Creates a table. Also succeeds if an identical table already exists.
@@ -213,7 +208,6 @@ impl KvClient {
         let [r, w] =
             [options.r, options.w].map(|it| it.map(|count| count.to_string()).unwrap_or_default());
         let Options { local, sloppy, .. } = options;
-        // The parameters are in the order that a signature needs.
         let target = format!(
             "{}/{}?local={local}&r={r}&sloppy={sloppy}&w={w}",
             table_path(table),
@@ -252,12 +246,12 @@ impl KvClient {
             let Ok(context) = HeaderValue::from_str(context) else { return invalid("the context") };
             request.headers_mut().insert("x-ringleader-context", context);
         }
-        if let Some(credentials) = &self.credentials
-            && credentials.sign(&mut request, body, SystemTime::now()).is_none()
-        {
+        let (mut head, content) = request.into_parts();
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        if self.signer.as_ref().is_some_and(|it| it.sign(&mut head, body, now).is_err()) {
             return invalid("the credentials");
         }
-        let answer = match self.client.exchange(request).await {
+        let answer = match self.client.exchange(hyper::Request::from_parts(head, content)).await {
             Ok(answer) => answer,
             Err(NoAnswer::NotSent(reason)) => return Outcome::Refused(reason),
             Err(NoAnswer::Lost(reason)) => return Outcome::Unknown(reason),

@@ -5,10 +5,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, ensure};
-use ring::{digest, hmac};
+use ring::hmac;
+use ringleader_sigv4::{Draft, Signer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
@@ -20,86 +21,49 @@ use crate::connection::{Refused, TIMEOUT};
 const KEY: &str = "bench";
 const SECRET: &str = "bench-secret";
 
-const SIGNED: &str = "content-type;host;x-amz-date;x-amz-target";
 const UNSIGNED: &str = "accept-encoding: identity\r\nuser-agent: ringleader-load\r\n\
     amz-sdk-invocation-id: 00000000-0000-4000-8000-000000000000\r\namz-sdk-request: attempt=1\r\n";
-
-fn hex(hash: impl AsRef<[u8]>) -> [u8; 64] {
-    let mut text = [0; 64];
-    for (digits, byte) in text.as_chunks_mut().0.iter_mut().zip(hash.as_ref()) {
-        *digits = [byte >> 4, byte & 15].map(|it| b"0123456789abcdef"[usize::from(it)]);
-    }
-    text
-}
 
 /// All of a request and its signature that does not depend on the body.
 struct Prefix {
     /// The method, the path and the operation.
     kind: [String; 3],
-    head: String,
-    canonical: digest::Context,
-}
-
-struct Signer {
-    host: SocketAddr,
-    time: String,
-    scope: String,
-    to_sign: hmac::Context,
-    latest: Option<Prefix>,
+    /// The request's bytes up to the signature.
+    head: Vec<u8>,
+    draft: Draft,
+    key: hmac::Key,
 }
 
 thread_local! {
-    /// By host and time. Connections share them, which keeps them in the processor's cache.
-    static SIGNERS: RefCell<BTreeMap<(SocketAddr, u64), Signer>> = RefCell::default();
+    /// The latest prefix for each host and time. Connections share them, which keeps them in the processor's cache.
+    static PREFIXES: RefCell<BTreeMap<(SocketAddr, u64), Prefix>> = RefCell::default();
 }
 
-impl Signer {
-    fn new(&(host, unix_seconds): &(SocketAddr, u64)) -> Self {
-        let time = chrono::DateTime::UNIX_EPOCH + Duration::from_secs(unix_seconds);
-        let time = time.format("%Y%m%dT%H%M%SZ").to_string();
-        let scope = format!("{}/local/dynamodb/aws4_request", &time[..8]);
-        let key_of = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-        let derive = |key, part: &str| key_of(hmac::sign(&key, part.as_bytes()).as_ref());
-        let key = scope.split('/').fold(key_of(format!("AWS4{SECRET}").as_bytes()), derive);
-        let mut to_sign = hmac::Context::with_key(&key);
-        to_sign.update(format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n").as_bytes());
-        Self { host, time, scope, to_sign, latest: None }
-    }
-
-    fn prefix(&self, kind: [&str; 3]) -> Prefix {
-        let (Self { host, time, scope, .. }, [method, path, operation]) = (self, kind);
-        let headers = format!(
-            "content-type:application/x-amz-json-1.0\nhost:{host}\nx-amz-date:{time}\n\
-             x-amz-target:DynamoDB_20120810.{operation}\n"
-        );
-        let mut canonical = digest::Context::new(&digest::SHA256);
-        canonical.update([method, path, "", &headers, SIGNED, ""].join("\n").as_bytes());
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\n{}{UNSIGNED}authorization: AWS4-HMAC-SHA256 \
-             Credential={KEY}/{scope}, SignedHeaders={SIGNED}, Signature=",
-            headers.replace('\n', "\r\n"),
-        );
-        Prefix { kind: kind.map(str::to_owned), head, canonical }
-    }
-
-    fn request(&mut self, kind: [&str; 3], body: &[u8]) -> Vec<u8> {
-        if self.latest.as_ref().is_none_or(|it| it.kind != kind) {
-            self.latest = Some(self.prefix(kind));
+impl Prefix {
+    fn new((host, unix_seconds): (SocketAddr, u64), kind: [&str; 3]) -> Result<Self> {
+        let [method, path, operation] = kind;
+        let request = hyper::Request::builder()
+            .method(method)
+            .uri(path)
+            .header("content-type", "application/x-amz-json-1.0")
+            .header("host", host.to_string())
+            .header("x-amz-target", format!("DynamoDB_20120810.{operation}"));
+        let (mut request, ()) = request.body(())?.into_parts();
+        let [access_key, secret_key, region] = [KEY, SECRET, "local"].map(str::to_owned);
+        let signer = Signer { access_key, secret_key, session_token: None, region };
+        let (start, draft, key) = signer.begin(&mut request, unix_seconds)?;
+        let mut head = format!("{method} {path} HTTP/1.1\r\n");
+        for (name, value) in &request.headers {
+            head.extend([name.as_str(), ": ", value.to_str()?, "\r\n"]);
         }
-        let prefix = self.latest.as_ref().expect("it was just set");
-        let (mut canonical, mut to_sign) = (prefix.canonical.clone(), self.to_sign.clone());
-        canonical.update(&hex(digest::digest(&digest::SHA256, body)));
-        to_sign.update(&hex(canonical.finish()));
-        let (signature, length) = (hex(to_sign.sign()), body.len().to_string());
-        [
-            prefix.head.as_bytes(),
-            &signature,
-            b"\r\ncontent-length: ",
-            length.as_bytes(),
-            b"\r\n\r\n",
-            body,
-        ]
-        .concat()
+        head.extend([UNSIGNED, "authorization: ", &start]);
+        Ok(Self { kind: kind.map(str::to_owned), head: head.into(), draft, key })
+    }
+
+    fn request(&self, body: &[u8]) -> Vec<u8> {
+        let signature = self.draft.clone().complete(body).signature(&self.key);
+        let rest = format!("\r\ncontent-length: {}\r\n\r\n", body.len());
+        [&self.head[..], &signature, rest.as_bytes(), body].concat()
     }
 }
 
@@ -128,10 +92,13 @@ impl Connection {
         operation: &str,
         body: &str,
     ) -> Result<String> {
-        let request = SIGNERS.with_borrow_mut(|all| {
-            let signer = all.entry((self.host, self.unix_seconds)).or_insert_with_key(Signer::new);
-            signer.request([method, path, operation], body.as_bytes())
-        });
+        let (at, kind) = ((self.host, self.unix_seconds), [method, path, operation]);
+        let request = PREFIXES.with_borrow_mut(|all| {
+            if all.get(&at).is_none_or(|it| it.kind != kind) {
+                all.insert(at, Prefix::new(at, kind)?);
+            }
+            anyhow::Ok(all[&at].request(body.as_bytes()))
+        })?;
         let mut stream = self.stream.lock().await;
         stream.write_all(&request).await?;
         drop(request);

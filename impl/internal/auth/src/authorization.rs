@@ -1,17 +1,12 @@
 //! The parameters of a signature, from the `Authorization` header or from the query string.
 
-use super::time::{basic_format, unix_seconds};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, AsHeaderName, HeaderName};
 use percent_encoding::percent_decode_str;
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_sigv4::{ALGORITHM, SIGNATURE_PARAMETER, Scope, basic_format, pairs, unix_seconds};
 use std::borrow::Cow;
 use std::time::UNIX_EPOCH;
-
-pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-
-/// The query parameter that holds the signature, and so is not signed itself.
-pub(super) const SIGNATURE_PARAMETER: &str = "X-Amz-Signature";
 
 /// The parameters of a request's signature, including the signer, the time and the signed headers.
 pub(super) struct Authorization<'a> {
@@ -27,15 +22,6 @@ pub(super) struct Authorization<'a> {
 
 static SENT_AT: HeaderName = HeaderName::from_static("x-amz-date");
 static SESSION_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
-
-/// The five parts of a credential.
-pub(super) struct Scope<'a> {
-    pub(super) access_key: &'a str,
-    pub(super) date: &'a str,
-    pub(super) region: &'a str,
-    pub(super) service: &'a str,
-    pub(super) terminator: &'a str,
-}
 
 pub(super) fn incomplete(message: String) -> ApiError {
     ApiError::new(ErrorKind::IncompleteSignature, message)
@@ -140,11 +126,6 @@ fn all<'a, const N: usize>(
 
 fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name).and_then(|value| value.to_str().ok())
-}
-
-/// Returns the names and values of a query string, still percent-encoded.
-pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
-    query.split('&').filter(|it| !it.is_empty()).map(|it| it.split_once('=').unwrap_or((it, "")))
 }
 
 fn parameter<'a>(query: &'a str, wanted: &str) -> Option<Cow<'a, str>> {

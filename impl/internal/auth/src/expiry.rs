@@ -1,7 +1,7 @@
 //! Parses the names and the validity period of an X.509 certificate (RFC 5280, section 4.1), which
 //! the TLS library does not expose.
 
-use super::time::unix_seconds;
+use ringleader_sigv4::unix_seconds;
 
 const VERSION_TAG: u8 = 0xa0;
 

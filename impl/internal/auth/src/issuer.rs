@@ -37,7 +37,7 @@ pub fn letters(bytes: &[u8]) -> String {
 
 /// Returns the secrets in a file that has one secret per line.
 pub fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
     if lines.is_empty() || lines.iter().any(|it| it.len() < SECRET_LENGTH_MIN) {
         return Err(format!("each line holds a secret of at least {SECRET_LENGTH_MIN} bytes"));
@@ -79,7 +79,7 @@ mod tests {
             Issuer::parse(file).unwrap().secret("RLAKSQR4EXAMPLEKEYID").map(|it| it.secret_key)
         };
         assert_eq!(
-            secret(&format!("\u{feff}{new}\r\n\r\n{old}\r\n")).unwrap(),
+            secret(&format!("{new}\r\n\r\n{old}\r\n")).unwrap(),
             "lDzK9F1ElbU1oAEUVTfuqB8BnXwN1bhL5QIQ82e4"
         );
         assert_eq!(secret(&new), None);

@@ -16,4 +16,3 @@ pub mod credentials;
 pub mod expiry;
 pub mod issuer;
 pub mod signature;
-mod time;

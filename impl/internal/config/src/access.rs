@@ -3,7 +3,6 @@
 use super::Config;
 use ringleader_auth::issuer::Issuer;
 use ringleader_system::exit::Failure;
-use ringleader_system::files;
 use serde::{Deserialize, Serialize};
 
 const AUDIT_BYTES_MIN: u64 = 64 << 10;
@@ -46,7 +45,7 @@ impl Config {
 
     pub(super) fn issuer(&self) -> Result<Issuer, Failure> {
         let Some(path) = &self.access_secret_file else { return Ok(Issuer::default()) };
-        let text = files().read_text(path).map_err(|it| it.to_string());
+        let text = ringleader_system::read_text(path).map_err(|it| it.to_string());
         text.and_then(|it| Issuer::parse(&it)).map_err(|error| {
             Failure::Configuration(format!("access_secret_file {}: {error}", path.display()))
         })

@@ -43,10 +43,8 @@ use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
 use ringleader_system::exit::Failure;
-use ringleader_system::limits::{
-    GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
-};
-use ringleader_system::{Limit, files, limit};
+use ringleader_system::limits::{GROUPS_MAX, MEMORY_BYTES_MIN, REPLICAS_MAX};
+use ringleader_system::{Limit, limit};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -121,8 +119,10 @@ impl Config {
             Failure::Configuration(format!("configuration {source}: {error}"))
         };
         // Read the file here, because figment would treat a missing file as an empty one.
-        let text =
-            path.map(|it| files().read_text(it)).transpose().map_err(|error| unusable(&error))?;
+        let text = path
+            .map(|it| ringleader_system::read_text(it))
+            .transpose()
+            .map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
         let bootstrap = flags.bootstrap;
         // Convert the flags to TOML. Flags that were not given are left out, and a path that is not
@@ -156,23 +156,10 @@ impl Config {
         let unusable = |error: String| {
             Failure::Configuration(format!("credentials {}: {error}", path.display()))
         };
-        let text = files().read_text(path).map_err(|error| unusable(error.to_string()))?;
+        let text =
+            ringleader_system::read_text(path).map_err(|error| unusable(error.to_string()))?;
         let credentials = Credentials::parse(&text).map_err(unusable)?;
         Ok(Some(Verifier::new(credentials, self.region.clone()).with_issuer(self.issuer()?)))
-    }
-
-    /// Reads the secret that the nodes share, and trims the whitespace around it.
-    pub(crate) fn peer_secret(&self) -> Result<Option<Vec<u8>>, Failure> {
-        let Some(path) = &self.peer_secret_file else { return Ok(None) };
-        let unusable = |error: String| {
-            Failure::Configuration(format!("peer_secret_file {}: {error}", path.display()))
-        };
-        let bytes = files().read(path).map_err(|error| unusable(error.to_string()))?;
-        let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
-        if secret.len() < PEER_SECRET_LENGTH_MIN {
-            return Err(unusable(format!("a secret has at least {PEER_SECRET_LENGTH_MIN} bytes")));
-        }
-        Ok(Some(secret.to_vec()))
     }
 
     /// Fails if clients must sign their requests but the peer port accepts any connection. A router

@@ -1,7 +1,6 @@
 //! The settings of global tables.
 
 use super::Config;
-use ringleader_system::files;
 use std::collections::BTreeMap;
 
 const BACKLOG_BYTES_MIN: u64 = 1 << 10;
@@ -56,7 +55,7 @@ impl Config {
         let unusable = |error: &dyn std::fmt::Display| {
             format!("replication_secret_file {}: {error}", path.display())
         };
-        let text = files().read_text(path).map_err(|it| unusable(&it))?;
+        let text = ringleader_system::read_text(path).map_err(|it| unusable(&it))?;
         let lines = ringleader_auth::issuer::secret_lines(&text).map_err(|it| unusable(&it))?;
         Ok(lines.into_iter().map(str::to_owned).collect())
     }

@@ -1,4 +1,4 @@
-//! The additional peer secrets that a node accepts while the secret is being rotated.
+//! The peer secret, and the additional secrets that a node accepts while it is being rotated.
 
 use super::Config;
 use ringleader_node::Cluster;
@@ -9,7 +9,26 @@ use ringleader_wire::cluster::Identity;
 use std::io;
 use std::path::PathBuf;
 
+/// Removes what an editor puts around a secret. A secret may be any bytes, so it is not decoded as text.
+fn trimmed(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes).trim_ascii()
+}
+
 impl Config {
+    /// Reads the secret that the nodes share.
+    pub(crate) fn peer_secret(&self) -> Result<Option<Vec<u8>>, Failure> {
+        let Some(path) = &self.peer_secret_file else { return Ok(None) };
+        let unusable = |error: String| {
+            Failure::Configuration(format!("peer_secret_file {}: {error}", path.display()))
+        };
+        let bytes = files().read(path).map_err(|error| unusable(error.to_string()))?;
+        let secret = trimmed(&bytes);
+        if secret.len() < PEER_SECRET_LENGTH_MIN {
+            return Err(unusable(format!("a secret has at least {PEER_SECRET_LENGTH_MIN} bytes")));
+        }
+        Ok(Some(secret.to_vec()))
+    }
+
     /// Returns the path of the file with the additional secrets. The path is derived from
     /// `peer_secret_file`, so that a rotation needs no change of settings.
     pub fn accepted_secrets_file(&self) -> Option<PathBuf> {
@@ -27,7 +46,7 @@ impl Config {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| unusable(error.to_string()))?,
         };
-        let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+        let text = trimmed(&bytes);
         if (1..PEER_SECRET_LENGTH_MIN).contains(&text.len()) {
             return Err(unusable(format!("a secret has at least {PEER_SECRET_LENGTH_MIN} bytes")));
         }

@@ -24,6 +24,7 @@ mod master_keys;
 pub mod process;
 mod random;
 pub mod task;
+mod text;
 pub mod workers;
 
 pub use copy::copy_directory;
@@ -33,6 +34,7 @@ pub use ringleader_node::system::{
     Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, connect, failpoint, files, limit,
     loses, paced, paced_timeout, too_slow, while_connecting, with_variable,
 };
+pub use text::{decode_text, read_text};
 
 use ringleader_node::system::{since_boot, unix_time};
 

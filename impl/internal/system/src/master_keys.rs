@@ -37,8 +37,8 @@ pub fn data_key(secret: &[u8; 32]) -> Key {
 
 /// Parses a key file. Error messages never quote the file's text, which is secret.
 fn parse(bytes: &[u8]) -> Result<Vec<Key>, String> {
-    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
-    let lines = (1..).zip(text.lines().map(|it| it.trim_start_matches('\u{feff}').trim()));
+    let text = crate::decode_text(bytes).map_err(|it| it.to_string())?;
+    let lines = (1..).zip(text.lines().map(str::trim));
     let key = |(number, line): (u32, &str)| {
         if !line.bytes().all(|it| it.is_ascii_hexdigit()) {
             return Err(format!("line {number} has a character that is no hexadecimal digit"));

@@ -1,16 +1,18 @@
 //! Random numbers for identifiers: request ids, table ids and incarnations.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_node::system::fill_random;
-use std::cell::Cell;
+use std::cell::RefCell;
 
-/// A pseudorandom generator (splitmix64, Steele et al. 2014) that is seeded by the operating
+/// A pseudorandom generator that is seeded by the operating
 /// system. It is not suitable for secrets.
 #[derive(Debug)]
-pub struct Random(Cell<u64>);
+pub struct Random(RefCell<SplitMix64>);
 
 impl Random {
     pub fn seeded() -> Self {
-        Self(Cell::new(u64::from_le_bytes(Self::secret())))
+        Self(RefCell::new(SplitMix64::from_seed(Self::secret())))
     }
 
     /// Returns random bytes directly from the operating system. They are suitable for secrets.
@@ -21,11 +23,7 @@ impl Random {
     }
 
     pub fn next(&self) -> u64 {
-        let state = self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-        self.0.set(state);
-        let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.borrow_mut().next_u64()
     }
 
     /// Returns `N` pseudorandom numbers.

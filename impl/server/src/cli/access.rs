@@ -57,8 +57,7 @@ fn read_document(path: &str) -> io::Result<String> {
     if source.take(FILE_BYTES_MAX).read_to_end(&mut bytes)? as u64 == FILE_BYTES_MAX {
         return Err(io::Error::other("it is longer than a policy may be"));
     }
-    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
-    if is_damaged { Err(io::Error::other("it is not UTF-8")) } else { Ok(text.into_owned()) }
+    ringleader_system::decode_text(&bytes)
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {

@@ -139,7 +139,7 @@ fn fetch(arguments: &Arguments) -> Result<Report, Failure> {
 }
 
 fn read_prices(path: &Path) -> Result<Prices, Failure> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let text = ringleader_system::read_text(path).map_err(|error| error.to_string());
     let prices = text.and_then(|text| parse_prices(&text));
     prices.map_err(|why| Failure::Configuration(format!("prices {}: {why}", path.display())))
 }

@@ -1,13 +1,14 @@
 //! `ringleader check`: asks the cluster to compare its copies of the data, reports progress, and
 //! prints the differences.
 
-use super::endpoint::{self, Signer, Trust};
+use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_check::{Progress, Stage};
 use ringleader_cluster::reply;
 use ringleader_item::TableName;
+use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
 use ringleader_system::process::{print, print_progress};
 use std::process::ExitCode;

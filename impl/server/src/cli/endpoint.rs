@@ -6,14 +6,13 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
 use hyper::{Method, Request};
-use ringleader_auth::credentials::Secret;
-use ringleader_auth::signature;
 use ringleader_client::http;
 use ringleader_cluster::clock::unix_ms;
 use ringleader_config::tls::{self, host_of};
 use ringleader_frontend::reply::partitions;
 use ringleader_frontend::reply::status::StatusDocument;
 use ringleader_health::reply::HealthReport;
+use ringleader_sigv4::Signer;
 use ringleader_system::{self as system, too_slow};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -50,13 +49,6 @@ pub(super) struct Trust {
     /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
     #[arg(long, value_name = "FILE", global = true)]
     authority: Option<PathBuf>,
-}
-
-/// The credentials and the region with which a request is signed.
-pub(super) struct Signer {
-    pub(super) access_key: String,
-    pub(super) secret: Secret,
-    pub(super) region: String,
 }
 
 /// Fetches the status document of a node.
@@ -171,9 +163,8 @@ fn build(
 ) -> io::Result<Request<Full<Bytes>>> {
     let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
     let (mut head, ()) = request.map_err(io::Error::other)?.into_parts();
-    if let Some(Signer { access_key, secret, region }) = signer {
-        signature::sign((&mut head, body), (access_key, secret), region, unix_ms() / 1_000)
-            .map_err(io::Error::other)?;
+    if let Some(signer) = signer {
+        signer.sign(&mut head, body, unix_ms() / 1_000).map_err(io::Error::other)?;
     }
     head.headers.insert(CONTENT_LENGTH, body.len().into());
     head.headers.insert(CONNECTION, HeaderValue::from_static("close"));

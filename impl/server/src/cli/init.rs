@@ -71,7 +71,7 @@ impl Arguments {
                 None => error.to_string(),
             })
         };
-        let text = self.config.as_ref().map(|it| files().read_text(it)).transpose();
+        let text = self.config.as_ref().map(|it| ringleader_system::read_text(it)).transpose();
         let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
         let flags = toml::to_string(&self.settings).map_err(|error| unusable(&error))?;
         let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));

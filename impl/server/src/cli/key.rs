@@ -1,8 +1,8 @@
 //! The access key with which a subcommand signs an administrative request.
 
-use super::endpoint::Signer;
 use ringleader_auth::credentials::{Credentials, Secret};
 use ringleader_frontend::reply::status::StatusDocument;
+use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
 use std::env;
 use std::path::PathBuf;
@@ -34,8 +34,8 @@ fn signer(key: &Key, region: &str) -> Result<Signer, Failure> {
     if let (None, Some(access_key), Some(secret_key)) =
         (&key.credentials, variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
     {
-        let secret = Secret { secret_key, session_token: variable("AWS_SESSION_TOKEN") };
-        return Ok(Signer { access_key, secret, region });
+        let session_token = variable("AWS_SESSION_TOKEN");
+        return Ok(Signer { access_key, secret_key, session_token, region });
     }
     let path = (key.credentials.clone())
         .or_else(|| variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from))
@@ -46,12 +46,13 @@ fn signer(key: &Key, region: &str) -> Result<Signer, Failure> {
             path.display()
         ))
     };
-    let text = std::fs::read_to_string(&path).map_err(|error| unusable(error.to_string()))?;
+    let text = ringleader_system::read_text(&path).map_err(|error| unusable(error.to_string()))?;
     let credentials = Credentials::parse(&text).map_err(unusable)?;
     let found = match &key.profile {
         Some(profile) => credentials.profile(profile),
         None => credentials.profile("default").or_else(|| credentials.first()),
     };
     let (access_key, secret) = found.ok_or_else(|| unusable("no such profile".to_owned()))?;
-    Ok(Signer { access_key: access_key.to_owned(), secret: secret.clone(), region })
+    let Secret { secret_key, session_token } = secret.clone();
+    Ok(Signer { access_key: access_key.to_owned(), secret_key, session_token, region })
 }

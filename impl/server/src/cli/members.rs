@@ -3,13 +3,14 @@
 //! Each group is changed independently, so the command may end with only some groups done. Running
 //! it again continues with the remaining groups.
 
-use super::endpoint::{self, Signer, Trust};
+use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::{Received, overlay, reason};
 use hyper::Method;
 use ringleader_cluster::reply::Outcome;
 use ringleader_frontend::reply::members::Document;
 use ringleader_frontend::reply::status::ReplicaRole;
+use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
 use serde_json::json;
 use std::thread;

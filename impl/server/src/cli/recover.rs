@@ -1,6 +1,6 @@
 //! `ringleader recover`: shows the plan of a recovery, asks for a confirmation, and waits for the end.
 
-use super::endpoint::{self, Signer, Trust};
+use super::endpoint::{self, Trust};
 use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
@@ -9,6 +9,7 @@ use ringleader_cluster::reply::Outcome;
 use ringleader_config::Flags;
 use ringleader_frontend::reply::recover::Planned;
 use ringleader_protocols::host::GroupId;
+use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
 use serde_json::{Value, json};
 use std::ffi::OsString;

@@ -14,7 +14,7 @@ use ringleader_frontend as frontend;
 use ringleader_group_state::NodeState;
 use ringleader_node::Node;
 use ringleader_system::exit::Failure;
-use ringleader_system::{files, process};
+use ringleader_system::process;
 use ringleader_wire::cluster::FeatureLevel;
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
@@ -76,7 +76,7 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
             None => error.to_string(),
         })
     };
-    let text = arguments.config.as_ref().map(|it| files().read_text(it)).transpose();
+    let text = arguments.config.as_ref().map(|it| ringleader_system::read_text(it)).transpose();
     let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
     let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
     let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));

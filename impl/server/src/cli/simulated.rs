@@ -9,11 +9,10 @@ pub use ringleader_archive::bucket::{
 pub use ringleader_system::exit::Failure;
 
 use super::{backup, init, repair, router, serve};
-use ringleader_auth::credentials::Secret;
-use ringleader_auth::signature;
 use ringleader_config::Flags;
 use ringleader_group_state::NodeState;
 use ringleader_node::{LocalBoxFuture, Node};
+use ringleader_sigv4::Signer;
 use ringleader_system::limits::CONNECTIONS_MAX;
 use ringleader_system::with_variable;
 use serde_json::Value;
@@ -149,8 +148,10 @@ pub fn signed_headers_in(
         .body(())
         .ok()?
         .into_parts();
-    let secret = Secret { secret_key: secret.to_owned(), session_token: None };
-    signature::sign((&mut request, body), (key, &secret), &region, unix_s).ok()?;
+    let (access_key, secret_key) = (key.to_owned(), secret.to_owned());
+    Signer { access_key, secret_key, session_token: None, region }
+        .sign(&mut request, body, unix_s)
+        .ok()?;
     let text =
         |name: &str| Some((name.to_owned(), request.headers[name].to_str().ok()?.to_owned()));
     ["x-amz-date", "authorization"].into_iter().map(text).collect()

@@ -34,6 +34,7 @@ const MAELSTROM: &str = "ringleader-maelstrom";
 const MAILBOX: &str = "ringleader-mailbox";
 const NODE: &str = "ringleader-node";
 const API: &str = "ringleader-api";
+const SIGV4: &str = "ringleader-sigv4";
 const CLIENT: &str = "ringleader-client";
 const SERVER: &str = "ringleader";
 const LINCHECK: &str = "ringleader-lincheck";
@@ -115,7 +116,8 @@ const RULES: &[Rule] = &[
         never: &[TABLE, API, "stateright"],
     },
     Rule { package: API, imports: &[CORE, PROTOCOLS, ITEM], never: &IO },
-    Rule { package: CLIENT, imports: &[API, ITEM, WIRE], never: &[STORAGE, NODE, SERVER] },
+    Rule { package: SIGV4, imports: &[], never: &[] },
+    Rule { package: CLIENT, imports: &[API, ITEM, SIGV4, WIRE], never: &[STORAGE, NODE, SERVER] },
     Rule {
         package: HARNESS,
         imports: &[CLIENT, LINCHECK],
@@ -147,7 +149,7 @@ pub(crate) const SERVER_CRATES: [&str; 17] = [
 ];
 
 /// The crates on which the server is built.
-const FOUNDATIONS: [&str; 13] = [
+const FOUNDATIONS: [&str; 14] = [
     API,
     CLIENT,
     CORE,
@@ -158,6 +160,7 @@ const FOUNDATIONS: [&str; 13] = [
     NODE,
     PROTOCOLS,
     REPLICA,
+    SIGV4,
     STORAGE,
     TABLE,
     WIRE,

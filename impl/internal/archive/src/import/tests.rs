@@ -76,7 +76,7 @@ fn a_csv_file_reads_the_same_however_it_was_saved() {
         format!("\u{feff}sep=:\r\n{}", text.replace(',', ":")).into(),
         format!("People, by \"id\"\n,\n{text}\x1a").into(),
         text.replace("2,", "\u{feff}id,name\n2,").into(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
         gzip(&utf16),
         utf16,
         [gzip(front), gzip(back)].concat(),
@@ -131,6 +131,9 @@ fn a_code_page_is_read_only_if_the_key_names_it() {
             assert_eq!(rows_of(&key, &CSV, &file), rows(&CSV, text.as_bytes()));
         }
     }
+    let unmarked: Vec<_> = "id\n1\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(rows(&CSV, &unmarked), [format!("1: {}", text::UNKNOWN_ENCODING)]);
+    assert_eq!(rows_of("charset=utf-16le/a", &CSV, &unmarked), rows(&CSV, b"id\n1\n"));
     let unknown = [format!("2: {}", text::UNKNOWN_ENCODING)];
     assert_eq!(rows_of("charset=sjis/a", &CSV, b"id,name\n1,\x83"), unknown);
     assert_eq!(rows(&Format::Json, b"\n{\"Item\":{\"\xe9\":{}}}"), unknown);

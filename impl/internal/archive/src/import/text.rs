@@ -1,11 +1,11 @@
 //! Converts the bytes of an object to UTF-8 text. The first bytes show whether the object is
-//! compressed with gzip or zstd, and whether it is UTF-16.
+//! compressed with gzip or zstd.
 //!
-//! A legacy code page cannot be detected from the content, so it must be named in the object's key,
+//! The text is UTF-8, unless it has a byte order mark or the object's key names another encoding,
 //! as in `people.charset=windows-1252.csv`.
 
 use bytes::{Buf, Bytes};
-use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
 use flate2::write::MultiGzDecoder;
 use std::io::{self, Write};
 use std::mem::take;
@@ -22,7 +22,7 @@ pub(super) const UNKNOWN_ENCODING: &str = "the encoding is unknown; save the fil
 /// an unknown encoding.
 const MALFORMED: u8 = 0xff;
 
-/// The number of leading bytes needed to detect a file's encoding.
+/// The number of leading bytes that show a byte order mark, or a file that is no text.
 const START_BYTES: usize = 4;
 
 enum Compression {
@@ -80,7 +80,7 @@ pub(super) struct Decoder {
     compression: Option<Compression>,
     /// The text after `charset=` in the object's key, if any.
     label: Option<String>,
-    /// The first bytes, which are buffered until there are enough to detect the encoding.
+    /// The first bytes, which are buffered until there are [`START_BYTES`].
     start: Vec<u8>,
     has_begun: bool,
     /// The decoder for an encoding other than UTF-8, or `None` for UTF-8.
@@ -94,28 +94,24 @@ impl Decoder {
         Self { label: label.map(str::to_owned), ..Self::default() }
     }
 
-    /// Detects the encoding, and returns it with the length of its byte order mark.
+    /// Returns the encoding, with the length of its byte order mark.
     fn encoding(&self) -> Result<(&'static Encoding, usize), String> {
         let refused = |what| Err(format!("the file is {what}; save it as text in UTF-8"));
         match (&self.start[..], &self.label) {
             ([b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..], _) => {
                 refused("a workbook or a ZIP archive")
             }
-            (
-                [0xff, 0xfe, 0, 0, ..]
-                | [0, 0, 0xfe, 0xff, ..]
-                | [_, 0, 0, 0, ..]
-                | [0, 0, 0, _, ..],
-                _,
-            ) => refused("UTF-32 or binary"),
+            ([0xff, 0xfe, 0, 0, ..], _) => refused("UTF-32"),
             (start, _) if let Some(marked) = Encoding::for_bom(start) => Ok(marked),
             (_, Some(label)) => {
                 Encoding::for_label_no_replacement(label.as_bytes()).map(|it| (it, 0)).ok_or_else(
                     || format!("the charset {label:?} is not supported; save the file as UTF-8"),
                 )
             }
-            ([_, 0, _, 0, ..], None) => Ok((UTF_16LE, 0)),
-            ([0, _, 0, _, ..], None) => Ok((UTF_16BE, 0)),
+            // Zero bytes are valid UTF-8, so unmarked UTF-16 would otherwise give garbled rows.
+            (start, None) if start.iter().take(START_BYTES).any(|it| *it == 0) => {
+                Err(UNKNOWN_ENCODING.to_owned())
+            }
             (_, None) => Ok((UTF_8, 0)),
         }
     }

@@ -4,7 +4,7 @@
 //! are part of a value. Text after a section's `]` is ignored. A line that is indented deeper than the
 //! setting before it continues that setting's value. Lines end in LF, CR LF or CR.
 //!
-//! Unlike Python, this parser accepts a byte order mark and repeated sections or settings.
+//! Unlike Python, this parser accepts repeated sections or settings.
 
 /// How indented lines are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,7 +45,7 @@ fn section_name(line: &str) -> Option<&str> {
 
 /// Splits the text into sections. An error names the line but not its content, which may be a secret.
 pub(super) fn parse(text: &str, indentation: Indentation) -> Result<Vec<Section<'_>>, String> {
-    let lines = text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r'));
+    let lines = text.lines().flat_map(|line| line.split('\r'));
     let mut sections: Vec<Section<'_>> = Vec::new();
     // The indentation of the last line that was not a continuation.
     let mut level = 0;

@@ -67,7 +67,6 @@ fn some_files_that_botocore_refuses_are_read() {
         ("[DEFAULT]\n<key>=A\n<secret>=s", "DEFAULT A s -"),
         ("[a]\n<key>=X\n<key>=A\n<secret>=s\n[a]\n<key>=B\n<secret>=t", "a A s -, a B t -"),
         ("[]\n<key>=A\n<secret>=s", " A s -"),
-        ("\u{feff}[a]\n<key>=A\n<secret>=s", "a A s -"),
         ("[a]\n<key> =\n  A\n<secret>=s", "a A s -"),
     ]);
 }

@@ -2,6 +2,7 @@
 //! botocore 1.43.11.
 
 use super::*;
+use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Request};
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
@@ -68,9 +69,8 @@ fn the_published_examples_come_out() {
     let verify = |all: &HeaderMap, signed: &str, body: &[u8], signature: &str| {
         let claim = Claim {
             keys: vec![signing_key(SECRET, &scope)],
-            canonical: canonical_request(&request("/", all.clone()), signed).unwrap(),
+            draft: Draft::new(&request("/", all.clone()), signed, sent_at, &scope).unwrap(),
             access_key: String::new(),
-            to_sign: string_to_sign(sent_at, &scope),
             signature: signature.as_bytes().try_into().ok(),
         };
         claim.verify(body).unwrap();

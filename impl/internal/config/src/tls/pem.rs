@@ -29,15 +29,10 @@ pub(super) fn has_p_521(der: &[u8]) -> bool {
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let bytes = std::fs::read(path).map_err(|error| unusable(path, error))?;
-    match bytes[..] {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            Err(unusable(path, "it is UTF-16: save it as UTF-8"))
-        }
-        [0x30, 0x80..=0x84, ..] => {
-            Err(unusable(path, "it is binary, such as DER or PKCS #12: convert it to PEM"))
-        }
-        _ => Ok(without_byte_order_marks(&bytes)),
-    }
+    let text = ringleader_system::decode_text(&bytes).map_err(|error| {
+        unusable(path, format!("{error}; if it is DER or PKCS #12, convert it to PEM"))
+    })?;
+    Ok(without_byte_order_marks(text.as_bytes()))
 }
 
 /// Reads the certificates in a file. Fails if there are none.

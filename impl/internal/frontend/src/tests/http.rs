@@ -157,17 +157,37 @@ fn the_head_of_a_request_has_a_limit() {
     });
 }
 
+/// Returns the header lines that sign a request without a body.
+fn signature(secret: &str, method: hyper::Method, path: &str) -> String {
+    let request = hyper::Request::builder().method(method).uri(path).header("host", "test");
+    let (mut parts, ()) = request.body(()).unwrap().into_parts();
+    let [access_key, secret_key, region] = ["A", secret, "local"].map(str::to_owned);
+    let signer = ringleader_sigv4::Signer { access_key, secret_key, session_token: None, region };
+    signer.sign(&mut parts, b"", ringleader_cluster::clock::unix_ms() / 1_000).unwrap();
+    let [date, signed] =
+        ["x-amz-date", "authorization"].map(|it| parts.headers[it].to_str().unwrap());
+    format!("x-amz-date: {date}\r\nauthorization: {signed}\r\n")
+}
+
+#[test]
+fn a_path_of_dynamo_mode_is_signed_as_it_is_sent_or_escaped_again() {
+    with_node_of(Some(verifier()), |address| async move {
+        for (path, is_denied) in
+            [("/kv/t/a%20b", false), ("/kv/t/a%2520b", false), ("/kv/t/ab", true)]
+        {
+            let headers = signature("s", hyper::Method::GET, path);
+            let answer =
+                String::from_utf8(send(address, "GET /kv/t/a%20b", &headers, b"").await.1).unwrap();
+            assert_eq!(answer.contains("access-denied"), is_denied, "{path}: {answer}");
+        }
+    });
+}
+
 #[test]
 fn the_signature_is_checked_before_the_body_is_inflated_or_parsed() {
     with_node_of(Some(verifier()), |address| async move {
-        let mut request = hyper::Request::post("/").header("host", "test").body(()).unwrap();
-        let secret = credentials::Secret { secret_key: "wrong".to_owned(), session_token: None };
-        let (mut parts, ()) = std::mem::take(&mut request).into_parts();
-        let now = ringleader_cluster::clock::unix_ms() / 1_000;
-        ringleader_auth::signature::sign((&mut parts, b""), ("A", &secret), "local", now).unwrap();
-        let [date, forged] = ["x-amz-date", "authorization"].map(|it| parts.headers[it].to_str());
-        let forged = forged.unwrap().replace("x-amz-date", "x-amz-date;x-amz-target");
-        let forged = format!("x-amz-date: {}\r\nauthorization: {forged}\r\n", date.unwrap());
+        let forged = signature("wrong", hyper::Method::POST, "/")
+            .replace("host;x-amz-date", "host;x-amz-date;x-amz-target");
         for (signature, expected) in
             [("", "#MissingAuthenticationToken"), (&forged, "#InvalidSignature")]
         {

@@ -2,13 +2,14 @@
 
 use super::job::{Job, failed};
 use super::output::{Output, shown};
-use crate::cli::endpoint::{self, Signer, Trust};
+use crate::cli::endpoint::{self, Trust};
 use crate::cli::key::Key;
 use crate::cli::received::{parsed, reason};
 use crate::cli::simulated::console;
 use crate::cli::status;
 use hyper::Method;
 use ringleader_backup::reply::{BackupReport, JobState};
+use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

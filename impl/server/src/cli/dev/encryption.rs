@@ -5,7 +5,7 @@ use ringleader_archive::keys::{DEV_KEY_FILE, dev_key_file};
 use ringleader_cluster::store;
 use ringleader_config::archive::Location;
 use ringleader_system::exit::Failure;
-use ringleader_system::{files, new_secret};
+use ringleader_system::new_secret;
 use std::path::{Path, PathBuf};
 use std::{env, io};
 
@@ -47,7 +47,7 @@ impl Encryption {
 fn create(data: &Path, archive: Option<&Location>) -> io::Result<()> {
     let text = match archive.and_then(dev_key_file) {
         _ if env::var("RINGLEADER_ENGINE").is_ok_and(|it| it == "lsm") => return Ok(()),
-        Some(of_archive) => files().read_text(&of_archive)?,
+        Some(of_archive) => ringleader_system::read_text(&of_archive)?,
         // Do not generate a key if the archive is elsewhere. Those backups must outlive this
         // directory, and a generated key would be lost with it.
         None if archive.is_some() || env::var_os("RINGLEADER_ARCHIVE").is_some() => return Ok(()),

@@ -4,7 +4,8 @@ use chrono::{DateTime, Datelike as _, NaiveDate, Timelike as _};
 
 /// Parses a time such as `20150830T123600Z` into seconds since 1970. Every field must have its full
 /// width.
-pub(super) fn unix_seconds(text: &str) -> Option<u64> {
+#[must_use]
+pub fn unix_seconds(text: &str) -> Option<u64> {
     let bytes = text.as_bytes();
     if bytes.len() != 16 || bytes[8] != b'T' || bytes[15] != b'Z' {
         return None;
@@ -20,7 +21,8 @@ pub(super) fn unix_seconds(text: &str) -> Option<u64> {
 }
 
 /// Formats seconds since 1970 as a time such as `20150830T123600Z`.
-pub(super) fn basic_format(unix: u64) -> String {
+#[must_use]
+pub fn basic_format(unix: u64) -> String {
     let time = i64::try_from(unix).ok().and_then(|it| DateTime::from_timestamp(it, 0));
     let time = time.unwrap_or(DateTime::<chrono::Utc>::MAX_UTC);
     let (year, month, day) = (time.year(), time.month(), time.day());
