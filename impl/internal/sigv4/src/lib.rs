@@ -20,8 +20,8 @@ mod time;
 pub use signer::Signer;
 pub use time::{basic_format, unix_seconds};
 
-use hyper::header::{HOST, HeaderName};
-use hyper::http::request::Parts;
+use http::header::{HOST, HeaderName};
+use http::request::Parts;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 

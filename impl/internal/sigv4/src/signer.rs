@@ -1,8 +1,8 @@
 //! Signs the requests of a client.
 
 use crate::{ALGORITHM, Draft, SERVICE, Scope, TERMINATOR, basic_format, signing_key};
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue, InvalidHeaderValue};
-use hyper::http::request::Parts;
+use http::header::{AUTHORIZATION, HeaderName, HeaderValue, InvalidHeaderValue};
+use http::request::Parts;
 use ring::hmac;
 
 /// The credentials and the region with which a client signs.

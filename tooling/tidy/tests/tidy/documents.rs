@@ -152,7 +152,7 @@ fn complaints_about_names(file: &File, exists: &dyn Fn(&Path) -> bool) -> Vec<St
 
 /// The form of keepachangelog.com.
 fn complaints_about_changelog(text: &str) -> Vec<String> {
-    const KINDS: [&str; 6] = ["Added", "Changed", "Deprecated", "Removed", "Fixed", "Security"];
+    const KINDS: [&str; 6] = ["Upgrade steps", "Added", "Changed", "Removed", "Fixed", "Security"];
     let mut found = Vec::new();
     let mut versions = text.lines().filter_map(|line| line.strip_prefix("## "));
     if versions.next() != Some("[Unreleased]") {
@@ -267,4 +267,22 @@ fn a_strange_changelog_is_noticed() {
     assert_one(&check("[Unreleased]", "Next"), "first version");
     assert_one(&check("### Added", "### News"), "### News");
     assert_one(&check(" - 2026-01-31", ""), "should read");
+}
+
+#[test]
+fn each_function_on_the_path_of_a_put_is_in_the_file_that_the_page_names() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).expect(path);
+    let page = read("docs/internals/architecture.md");
+    let (_, section) = page.split_once("## The path of a put").expect("the page has that section");
+    let rows: Vec<Vec<_>> = section
+        .lines()
+        .filter(|it| it.starts_with("| `"))
+        .map(|it| it.split('`').collect())
+        .collect();
+    assert!(rows.len() > 10);
+    for row in rows {
+        let (name, text) = (row[1].rsplit("::").next().unwrap_or_default(), read(row[3]));
+        let is_defined = ["(", "<"].iter().any(|it| text.contains(&format!("fn {name}{it}")));
+        assert!(is_defined, "{} has no function {}", row[3], row[1]);
+    }
 }
