@@ -17,7 +17,7 @@ pub(crate) const LOG_FILTER: &str = "RINGLEADER_LOG";
 /// Returns the user's log filter, extended so that the result of the replay is always logged.
 pub(crate) fn log_filter() -> String {
     let asked = env::var(LOG_FILTER).unwrap_or_else(|_| "info".to_owned());
-    format!("{asked},ringleader_node::evidence=info")
+    format!("{asked},ringleader_node::driver::crash_dump=info")
 }
 
 /// Checks the replay results in the logs of nodes that have stopped.

@@ -12,7 +12,8 @@ mod recovered;
 
 use crate::cluster::{Cluster, Node, eventually, unpack_fixture};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
-use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
+use ringleader_storage::engine::Engine;
+use ringleader_storage::store::{Store, StoreOptions};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -241,11 +242,13 @@ fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {
         for id in NODES {
             let disk = DirectoryDisk::open(directory.path().join(format!("data-{id}"))).unwrap();
             let disk: Arc<dyn Disk> = Arc::new(disk);
+            let store = Store::open_on(&disk, StoreOptions::new(8 << 20, 1)).unwrap();
             let first = usize::from(fixture == "v1-groups-4");
             for (group, &applied) in (first..).zip(&recorded.applied) {
                 let name = if group == 0 { "tree".to_owned() } else { format!("tree-{group}") };
-                let tree = TreeEngine::open_on(&disk, &(name + ".redb"), TreeOptions::default());
-                let checkpoint = tree.unwrap().applied();
+                let mut view = store.new_view();
+                view.import_tree(&disk, &(name + ".redb"), &mut |_| {}).unwrap();
+                let checkpoint = view.applied();
                 assert!(checkpoint > 20 && checkpoint + 20 < applied, "{checkpoint} of {applied}");
             }
         }

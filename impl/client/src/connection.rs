@@ -67,11 +67,6 @@ impl Client {
         Self { node, timeout, authorization: None, session: None, connection: None, connections: 0 }
     }
 
-    /// Creates a table with one partition key of type string.
-    pub async fn create_table(&mut self, table: &str, partition_key: &str) -> Outcome<()> {
-        self.perform(request::create_table(table, partition_key)).await.map(drop)
-    }
-
     /// Reads one item with a strongly consistent read. Returns `None` if there is no such item.
     pub async fn get(&mut self, table: &str, key: &Item) -> Outcome<Option<Item>> {
         self.perform(request::get(table, key))

@@ -88,18 +88,6 @@ pub(crate) struct Call {
     pub(crate) body: Value,
 }
 
-pub(crate) fn create_table(table: &str, partition_key: &str) -> Call {
-    Call {
-        operation: "CreateTable".into(),
-        body: json!({
-            "TableName": table,
-            "AttributeDefinitions": [{"AttributeName": partition_key, "AttributeType": "S"}],
-            "KeySchema": [{"AttributeName": partition_key, "KeyType": "HASH"}],
-            "BillingMode": "PAY_PER_REQUEST",
-        }),
-    }
-}
-
 pub(crate) fn get(table: &str, key: &Item) -> Call {
     Call {
         operation: "GetItem".into(),

@@ -50,15 +50,6 @@ pub(crate) const LINK_ANSWER_BYTES_MAX: usize = 256 << 20;
 pub(crate) const LINK_RESERVE_BYTES: usize =
     ringleader_wire::limits::FRAME_PAYLOAD_LENGTH_MAX + (1 << 20);
 
-/// The maximum number of appends for lagging peers that wait to be read back from the log. This
-/// covers what may be in flight to two peers (1,024 entries in appends of 64). Further appends are
-/// dropped, and the leader requests them again.
-pub const STORED_READS_MAX: usize = 64;
-
-/// How long an idle reader of old log entries is kept. Each reader holds a 16 MiB segment in
-/// memory.
-pub const STORED_READER_IDLE_MAX: Duration = Duration::from_secs(1);
-
 /// The maximum number of connections on the peer port that have not finished their handshake. Each
 /// accepted peer may have two more.
 pub const INBOUND_CONNECTIONS_MAX: usize = 64;

@@ -14,16 +14,11 @@ use ringleader_wire::record;
 
 /// A snapshot transfer that a leader prepares to repair one replica.
 #[derive(Debug)]
-#[doc(alias = "SnapshotTransfer")]
 pub struct RepairSnapshot {
     fence: Fence,
     is_for_a_log_replica: bool,
     checkpoint_is_begun: bool,
 }
-
-// The released name.
-#[doc(hidden)]
-pub use self::RepairSnapshot as Donation;
 
 /// The status of a [`RepairSnapshot`].
 #[derive(Debug)]
@@ -52,13 +47,6 @@ impl<S: ReplicatedState> Replica<S> {
         })
     }
 
-    /// The released name of [`Self::repair_snapshot`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn donation(&self, to: ReplicaId) -> Option<RepairSnapshot> {
-        self.repair_snapshot(to)
-    }
-
     /// Advances the transfer. The driver calls it periodically.
     ///
     /// # Errors
@@ -83,15 +71,6 @@ impl<S: ReplicatedState> Replica<S> {
             Some(mark) => Offer::Ready(mark, self.state.snapshot()?),
             None => Offer::NotYet,
         })
-    }
-
-    /// The released name of [`Self::send_repair_snapshot`].
-    #[doc(hidden)]
-    pub fn donate(
-        &mut self,
-        transfer: &mut RepairSnapshot,
-    ) -> Result<Offer<S::Snapshot>, StateError> {
-        self.send_repair_snapshot(transfer)
     }
 }
 

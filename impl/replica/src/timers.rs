@@ -2,26 +2,14 @@
 //! are readings of the driver's clock, in microseconds.
 
 use crate::limits::{LATE_GRACE, LATE_MAX};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_core::group::Timer;
 use ringleader_core::ids::Tick;
 
-/// A small generator of pseudo-random numbers, for jitter only (splitmix64, Steele et al. 2014).
-#[derive(Clone, Debug)]
-struct Jitter(u64);
-
-impl Jitter {
-    /// Returns a random duration of at most `bound`.
-    fn up_to(&mut self, bound: Tick) -> u64 {
-        self.next() % bound.0.saturating_add(1).max(1)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
+/// Returns a random duration of at most `bound`.
+fn up_to(random: &mut SplitMix64, bound: Tick) -> u64 {
+    random.next_u64() % bound.0.saturating_add(1)
 }
 
 /// The armed timers and their deadlines.
@@ -29,7 +17,7 @@ impl Jitter {
 pub struct Timers<T = Timer> {
     /// The armed timers, sorted by timer. A vector is enough, because there are few.
     armed: Vec<(T, Armed)>,
-    jitter: Jitter,
+    random: SplitMix64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,13 +31,14 @@ impl<T: Ord> Timers<T> {
     /// Creates a set with no armed timer. `seed` seeds the jitter.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self { armed: Vec::new(), jitter: Jitter(seed) }
+        Self { armed: Vec::new(), random: SplitMix64::seed_from_u64(seed) }
     }
 
     /// Sets a timer to fire at `now` plus `delay` plus a random part of `jitter`. This replaces any
     /// earlier deadline of the same timer.
     pub fn arm(&mut self, timer: T, delay: Tick, jitter: Tick, now: Tick) {
-        let at = Tick(now.0.saturating_add(delay.0).saturating_add(self.jitter.up_to(jitter)));
+        let jitter = up_to(&mut self.random, jitter);
+        let at = Tick(now.0.saturating_add(delay.0).saturating_add(jitter));
         let armed = Armed { at, deferred: false };
         match self.place(&timer) {
             Ok(place) => self.armed[place].1 = armed,
@@ -145,10 +134,10 @@ mod tests {
 
     #[test]
     fn jitter_stays_within_its_bound_and_uses_it() {
-        let mut jitter = Jitter(7);
+        let mut random = SplitMix64::seed_from_u64(7);
         let shares: std::collections::BTreeSet<_> =
-            (0..1000).map(|_| jitter.up_to(Tick(10))).collect();
+            (0..1000).map(|_| up_to(&mut random, Tick(10))).collect();
         assert_eq!((shares.len(), shares.last()), (11, Some(&10)));
-        assert_eq!(jitter.up_to(Tick(0)), 0);
+        assert_eq!(up_to(&mut random, Tick(0)), 0);
     }
 }

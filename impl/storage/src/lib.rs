@@ -33,8 +33,6 @@
     allow(dead_code, unused_imports, reason = "the store keeps what only an engine uses")
 )]
 
-#[cfg(feature = "btree")]
-mod compat;
 pub mod disk;
 #[doc(hidden)]
 pub mod encryption;

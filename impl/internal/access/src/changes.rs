@@ -129,7 +129,6 @@ fn of_call(call: &Call, body: &Value) -> Value {
             "tags": tags(&table.0.tags),
         }),
         Call::UpdateTable(change) => of_update(change),
-        Call::Request(Request::UpdateTable(update)) => of_update(&update.clone().into()),
         Call::Request(Request::TagResource(it)) => json!({ "tags": tags(&it.tags) }),
         Call::Request(Request::UntagResource(it)) => {
             json!({ "tagKeys": it.keys.iter().take(ENTRIES_MAX).map(|it| shortened(it)).collect::<Value>() })

@@ -176,9 +176,7 @@ pub(crate) fn of_request(request: &Request) -> Vec<Need<'_>> {
     match request {
         Request::TagResource(it) => vec![on_table(&it.table, Subject::Tags(&it.tags))],
         Request::UntagResource(it) => vec![on_table(&it.table, Subject::TagKeys(&it.keys))],
-        Request::CreateTable(ringleader_item::TableDefinition { name: table, .. })
-        | Request::UpdateTable(ringleader_item::UpdateTable { table, .. })
-        | Request::UpdateTimeToLive(ringleader_item::UpdateTimeToLive { table, .. })
+        Request::UpdateTimeToLive(ringleader_item::UpdateTimeToLive { table, .. })
         | Request::DescribeTable(table)
         | Request::DeleteTable(table)
         | Request::ListTagsOfResource(table)

@@ -21,7 +21,7 @@ use ringleader_item::{
     PackedItem, Refusal, ReturnCapacity, TableName, Units,
 };
 use ringleader_protocols::admission::Cause;
-use ringleader_table::check_batch_with;
+use ringleader_table::check_batch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -311,7 +311,7 @@ impl Admission {
 
     async fn batch_write(self: &Rc<Self>, mut batch: BatchWrite) -> Result<Answer, ApiError> {
         let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
-        let valid = check_batch_with(&batch, |name| {
+        let valid = check_batch(&batch, |name| {
             let table = tables.get(name).ok_or_else(|| Refusal::TableNotFound(name.clone()))?;
             Ok((&table.description, &table.options))
         });

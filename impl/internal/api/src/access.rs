@@ -96,10 +96,8 @@ impl Request {
             Self::BatchWriteItem(batch) => batch_writes = Some(&batch.tables),
             Self::TransactGetItems(transaction) => gets = &transaction.gets,
             Self::TransactWriteItems(transaction) => parts = &transaction.parts,
-            Self::CreateTable(_)
-            | Self::DescribeTable(_)
+            Self::DescribeTable(_)
             | Self::ListTables(_)
-            | Self::UpdateTable(_)
             | Self::DeleteTable(_)
             | Self::TagResource(_)
             | Self::UntagResource(_)

@@ -9,7 +9,7 @@ use crate::output::{
 use account::{push_collections, push_consumed, push_consumed_list};
 use ringleader_item::{
     BatchedWrite, Called, Consumed, ItemCollection, KeysAndAttributes, PackedItem, Page,
-    TableDetails, TableName, TableReport, UpdateTimeToLive,
+    TableDetails, TableName, UpdateTimeToLive,
 };
 use std::collections::BTreeMap;
 pub(crate) use table::push_time;
@@ -36,17 +36,10 @@ impl From<Option<PackedItem>> for Written {
 /// Item collections by table.
 pub type Collections = BTreeMap<TableName, Vec<ItemCollection>>;
 
-/// A successful answer.
+/// A successful answer. Those that describe a table are encoded by [`encode_table`] and
+/// [`encode_changed_table`] instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The table that was created.
-    CreateTable(TableReport),
-    /// The table that was asked for.
-    DescribeTable(TableReport),
-    /// The changed table.
-    UpdateTable(TableReport),
-    /// The table that was deleted or is being deleted.
-    DeleteTable(TableReport),
     /// The tables.
     ListTables {
         /// The table names, in order.
@@ -136,13 +129,9 @@ pub enum Answer {
 impl Answer {
     /// Encodes the body of the response.
     #[must_use]
-    pub fn encode(&self, place: &Place) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut out = String::new();
         match self {
-            Self::CreateTable(table) | Self::UpdateTable(table) | Self::DeleteTable(table) => {
-                return encode_changed_table(&table.clone().into(), place, 0);
-            }
-            Self::DescribeTable(table) => return encode_table(&table.clone().into(), place, 0),
             Self::ListTables { names, last } => table::push_names(&mut out, names, last.as_ref()),
             Self::PutItem(written) | Self::UpdateItem(written) | Self::DeleteItem(written) => {
                 push_written(&mut out, written);

@@ -11,9 +11,7 @@ use crate::request::{
 use crate::streams::{self, StreamRequest};
 use crate::{ApiError, ErrorKind, Request, partiql};
 use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
-use ringleader_item::{
-    Capacity, TableChange, TableDefinition, TableName, TableOptions, Update, allowance,
-};
+use ringleader_item::{TableChange, TableDefinition, TableName, TableOptions, Update, allowance};
 
 /// Which of AWS's versions of the error messages to answer with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,47 +86,6 @@ impl Call {
             Self::Feature(request) => request.operation(),
             Self::InAccount { call, .. } => call.operation(),
             Self::Invalid { operation, .. } => operation,
-        }
-    }
-
-    /// Converts the call to a [`Request`]. Fails if a part of the call would be lost.
-    pub(crate) fn into_request(self) -> Result<Request, ApiError> {
-        let no_stream = || ApiError::unsupported("StreamSpecification");
-        let lost = || {
-            ApiError::not_supported("WarmThroughput, OnDemandThroughput or a composite index key")
-        };
-        match self {
-            Self::Request(request) => Ok(request),
-            Self::CreateTable(table) if table.1.stream.is_some() => Err(no_stream()),
-            Self::UpdateTable(change) if change.stream.is_some() => Err(no_stream()),
-            Self::CreateTable(table) if table.1.security.is_encrypted => {
-                Err(ApiError::unsupported("SSESpecification"))
-            }
-            Self::CreateTable(table) if !table.1.security.is_unset() => {
-                Err(ApiError::unsupported("ResourcePolicy"))
-            }
-            Self::UpdateTable(mut change) if change.security.is_some() => {
-                crate::security::skip_disabling(&mut change)?;
-                if change.security.is_some() {
-                    return Err(ApiError::unsupported("SSESpecification"));
-                }
-                Self::UpdateTable(change).into_request()
-            }
-            Self::CreateTable(table) => {
-                let (definition, options) = *table;
-                let is_plain =
-                    options.capacity == Capacity::default() && options.indexes.is_empty();
-                is_plain.then_some(Request::CreateTable(definition)).ok_or_else(lost)
-            }
-            Self::UpdateTable(change) if change.has_options() => Err(lost()),
-            Self::UpdateTable(change) => Ok(Request::UpdateTable(change.update)),
-            Self::Replicas(_) => Err(ApiError::unsupported("ReplicaUpdates")),
-            Self::LegacyUpdate(update) => Ok(Request::UpdateItem(update)),
-            Self::Statements(_) | Self::Streams(_) | Self::Feature(_) => {
-                Err(unsupported(self.operation()))
-            }
-            Self::InAccount { call, .. } => call.into_request(),
-            Self::Invalid { error, .. } => Err(error),
         }
     }
 }

@@ -82,4 +82,4 @@ pub use answer::{Answer, Place, Written};
 pub use call::{Call, Wording, parse_call};
 pub use error::{ApiError, ErrorKind};
 pub use features::FeatureRequest;
-pub use request::{Request, parse};
+pub use request::Request;

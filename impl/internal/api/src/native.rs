@@ -7,7 +7,7 @@
 
 use crate::expression::predicate::check_condition;
 use crate::header::TARGET_PREFIX;
-use crate::{ApiError, Call, Request, Wording, rules};
+use crate::{ApiError, Call, Wording, rules};
 use ring::hmac;
 use ringleader_item::limits::STRUCTURE_SIZE_MAX;
 use ringleader_item::{Delete, Get, PackedItem, Projection, Put, allowance};
@@ -39,15 +39,6 @@ const STRUCTURE_PER_BYTE: usize = 8;
 
 /// Parses the content of a [`NativeRequest::Json`], using at most 1 MiB of memory plus 16 times its
 /// length.
-///
-/// # Errors
-/// As for [`crate::parse`], and when a request has so many small parts that it exceeds that memory
-/// limit.
-pub fn parse_json(operation: &str, body: &[u8]) -> Result<Request, ApiError> {
-    parse_json_call(operation, body, Wording::May2026).and_then(Call::into_request)
-}
-
-/// Like [`parse_json`], but accepts every supported request.
 ///
 /// # Errors
 /// As for [`crate::parse_call`], and when a request has so many small parts that it exceeds the

@@ -14,23 +14,19 @@ pub(crate) mod transaction;
 pub(crate) mod update_item;
 pub(crate) mod update_table;
 
-use crate::{ApiError, Call, Wording};
 use ringleader_item::{
-    BatchGet, BatchWrite, Delete, Get, ListTables, Put, Query, Scan, TableDefinition, TableName,
-    TagTable, TransactGet, TransactWrite, UntagTable, Update, UpdateTable, UpdateTimeToLive,
+    BatchGet, BatchWrite, Delete, Get, ListTables, Put, Query, Scan, TableName, TagTable,
+    TransactGet, TransactWrite, UntagTable, Update, UpdateTimeToLive,
 };
 
-/// A request that is validated as far as is possible without looking at a table.
+/// A request that needs no [`Call`](crate::Call) of its own, validated as far as is possible without
+/// looking at a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// Create a table.
-    CreateTable(TableDefinition),
     /// Describe a table.
     DescribeTable(TableName),
     /// List the tables.
     ListTables(ListTables),
-    /// Change a table.
-    UpdateTable(UpdateTable),
     /// Remove a table.
     DeleteTable(TableName),
     /// Store an item.
@@ -74,10 +70,8 @@ impl Request {
     #[must_use]
     pub fn operation(&self) -> &'static str {
         match self {
-            Self::CreateTable(_) => "CreateTable",
             Self::DescribeTable(_) => "DescribeTable",
             Self::ListTables(_) => "ListTables",
-            Self::UpdateTable(_) => "UpdateTable",
             Self::DeleteTable(_) => "DeleteTable",
             Self::PutItem(_) => "PutItem",
             Self::GetItem(_) => "GetItem",
@@ -98,13 +92,4 @@ impl Request {
             Self::DescribeEndpoints => "DescribeEndpoints",
         }
     }
-}
-
-/// Translates a request that a [`Request`] can express, given the value of `X-Amz-Target` and the body.
-/// Errors have the wording of May 2026. [`crate::parse_call`] translates every supported request.
-///
-/// # Errors
-/// When the request can be refused without looking at a table. The error is the response to send.
-pub fn parse(target: &str, body: &[u8]) -> Result<Request, ApiError> {
-    crate::parse_call(target, body, Wording::May2026).and_then(Call::into_request)
 }

@@ -145,12 +145,10 @@ impl Service {
             }
             Request::DescribeLimits => Answer::DescribeLimits,
             Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
-            // These operations never get here. They arrive as separate calls, or the front end
-            // answers them.
-            Request::CreateTable(_)
-            | Request::UpdateTable(_)
-            | Request::DescribeTable(_)
-            | Request::DeleteTable(_) => return Err(ApiError::not_supported(request.operation())),
+            // These operations never get here. The front end answers them.
+            Request::DescribeTable(_) | Request::DeleteTable(_) => {
+                return Err(ApiError::not_supported(request.operation()));
+            }
         })
     }
 

@@ -100,7 +100,12 @@ mod tests {
 
     fn call(operation: &str, body: &Value) -> Call {
         let target = format!("DynamoDB_20120810.{operation}");
-        ringleader_api::parse(&target, body.to_string().as_bytes()).unwrap().into()
+        ringleader_api::parse_call(
+            &target,
+            body.to_string().as_bytes(),
+            ringleader_api::Wording::Latest,
+        )
+        .unwrap()
     }
 
     fn batch(table: &str, is_strong: bool) -> Call {

@@ -52,10 +52,7 @@ impl Content {
             Self::Json(json) => Ok(json),
             Self::Empty => Ok(b"{}".to_vec()),
             Self::Answer(answer) => {
-                // An empty place suffices, because only table descriptions contain the region and
-                // the account.
-                let place = Place { region: String::new(), account: String::new() };
-                Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
+                Ok(workers::run(size::of_answer(&answer), move || answer.encode()).await)
             }
             Self::Stored(Stored(bytes)) => encode_stored(bytes.as_deref()).ok_or_else(|| {
                 ApiError::new(

@@ -61,10 +61,6 @@ pub fn initial_config_entry(
     partition_entry(partition::Operation::CreateGroup { birth: initial_config }, now_unix_ms)
 }
 
-// The released name.
-#[doc(hidden)]
-pub use self::initial_config_entry as birth_entry;
-
 /// Encodes a partition operation as a log entry.
 #[doc(hidden)]
 pub fn partition_entry(

@@ -24,7 +24,6 @@
 
 pub mod cluster;
 pub mod codec;
-mod compat;
 pub mod control;
 mod entry;
 mod replicated;
@@ -36,13 +35,6 @@ mod schedule;
 pub use entry::{CommandAnswer, ReadAnswer};
 pub use replicated::{NodeState, TableState};
 pub use schedule::WorkSchedule;
-
-#[doc(hidden)]
-pub use codec::{NO_OP, VERSION_2_TAG, VERSION_3_TAG};
-#[doc(hidden)]
-pub use compat::{encode_v3, encode_v3_read};
-#[doc(hidden)]
-pub use schedule::WorkSchedule as Agenda;
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,7 @@ use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_protocols::host::GroupId;
 use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
-use ringleader_storage::engine::{Engine, TreeEngine};
+use ringleader_storage::engine::Engine;
 use ringleader_storage::store::View;
 use ringleader_table::Tables;
 use ringleader_table::wire::v1;
@@ -16,8 +16,8 @@ use ringleader_wire::cluster::Identity;
 
 /// The state of one replica: its tables, and what the log has recorded about the cluster.
 ///
-/// A node uses [`NodeState`]. The default engine is that of earlier releases, for programs written against them.
-pub struct TableState<E = TreeEngine> {
+/// A node uses [`NodeState`].
+pub struct TableState<E> {
     tables: Tables<E>,
     snapshot_part_bytes: usize,
     /// Returns the id of the engine's view in the node's store. `None` for engines that are not

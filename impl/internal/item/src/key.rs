@@ -331,12 +331,4 @@ impl Key {
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
-
-    /// The token that places the key in token space.
-    #[must_use]
-    pub fn token(&self) -> Token {
-        let mut token = [0; 16];
-        token.copy_from_slice(&self.bytes[..16]);
-        Token(token)
-    }
 }

@@ -15,7 +15,7 @@
 use crate::key::{KeyError, check_index_value, push_partition, push_terminated};
 use crate::limits::{PARTITION_KEY_SIZE_MAX, SORT_KEY_SIZE_MAX};
 use crate::{
-    IndexName, IndexProjection, Item, Key, KeyAttribute, KeySchema, PackedItem, ReadError, Source,
+    IndexName, IndexProjection, Item, Key, KeyAttribute, KeySchema, PackedItem, ReadError,
     SourceKind, TableDefinition, TableOptions,
 };
 use core::iter::once;
@@ -182,13 +182,6 @@ impl<'d> KeyLayout<'d> {
             || self.named_attributes().any(|name| name == attribute)
     }
 
-    /// Returns the item's key attributes and included attributes. An index holds nothing else,
-    /// unless it projects all attributes.
-    fn named_part(self, item: &Item) -> Item {
-        let copy = |name: &str| Some((name.to_owned(), item.get(name)?.clone()));
-        self.named_attributes().filter_map(copy).collect()
-    }
-
     /// Returns the encoded key of an item in this table or index, given the item's key in the
     /// table. Returns `None` if an index key attribute is missing, empty or of the wrong type,
     /// because a sparse index leaves such items out.
@@ -250,52 +243,4 @@ pub(crate) fn partition_form(mut forms: Vec<Vec<u8>>) -> Vec<u8> {
         push_terminated(&mut joined, form);
     }
     joined
-}
-
-/// Counterparts of the `KeyLayout` methods, for an index with one partition attribute and at most
-/// one sort attribute.
-impl Source<'_> {
-    fn layout<'l>(&'l self, table_key: &'l KeySchema) -> KeyLayout<'l> {
-        let own = KeyLayout::of_table(&self.key_schema);
-        KeyLayout { kind: self.kind, projection: self.projection, table_key, ..own }
-    }
-
-    /// Returns the index entry for an item, or `None` if the item lacks a key attribute of the
-    /// index (indexes are sparse). `table_key` is the key schema of the base table.
-    #[must_use]
-    pub fn entry(&self, item: &Item, table_key: &KeySchema) -> Option<Item> {
-        let layout = self.layout(table_key);
-        let has_key = layout.attributes().all(|attribute| item.get(&attribute.name).is_some());
-        let is_whole = *self.projection == IndexProjection::All;
-        has_key.then(|| if is_whole { item.clone() } else { layout.named_part(item) })
-    }
-
-    /// Returns the encoded key of an item's index entry, or `None` if the item lacks a key
-    /// attribute of the index. For the table itself, this is the item's primary key.
-    #[must_use]
-    pub fn place(&self, item: &PackedItem, table_key: &KeySchema) -> Option<Vec<u8>> {
-        let layout = self.layout(table_key);
-        layout.place(&layout.position(item), &table_key.key_of_item(item).ok()?)
-    }
-
-    /// Returns the attributes of `item` that serve as a pagination key: the index's key attributes
-    /// and the table's.
-    #[must_use]
-    pub fn position(&self, item: &PackedItem, table_key: &KeySchema) -> Item {
-        self.layout(table_key).position(item)
-    }
-
-    /// Returns the encoded key that the exclusive start key `start` refers to.
-    ///
-    /// # Errors
-    /// When `start` is not exactly the key attributes of index and table, with valid values.
-    pub fn start(&self, start: &Item, table_key: &KeySchema) -> Result<Vec<u8>, ReadError> {
-        self.layout(table_key).start(start)
-    }
-
-    /// Whether the index holds an attribute.
-    #[must_use]
-    pub fn holds(&self, attribute: &str, table_key: &KeySchema) -> bool {
-        self.layout(table_key).holds(attribute)
-    }
 }

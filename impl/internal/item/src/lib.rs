@@ -67,9 +67,8 @@ pub use stream::{
 };
 pub use table::{
     BillingMode, Extent, GlobalIndex, IndexName, IndexProjection, IndexUpdate, ListTables,
-    LocalIndex, Source, SourceKind, TableClass, TableDefinition, TableDescription, TableId,
-    TableName, TableReport, TableStatus, TagTable, Throughput, UntagTable, UpdateTable,
-    UpdateTimeToLive,
+    LocalIndex, SourceKind, TableClass, TableDefinition, TableDescription, TableId, TableName,
+    TableReport, TableStatus, TagTable, Throughput, UntagTable, UpdateTable, UpdateTimeToLive,
 };
 pub use transaction::{CancellationReason, TransactGet, TransactPart, TransactWrite};
 pub use update::{Action, UpdateError, UpdateProgram, ValueStep};

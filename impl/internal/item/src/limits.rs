@@ -41,8 +41,6 @@ pub const BATCH_GET_MAX: usize = 100;
 pub const BATCH_GET_SIZE_MAX: usize = 16 * 1_048_576;
 /// Puts and deletes in one batch of writes, over all tables.
 pub const BATCH_WRITE_MAX: usize = 25;
-/// Operations in one transaction.
-pub const TRANSACTION_MAX: usize = 100;
 /// Bytes of items in one transaction.
 pub const TRANSACTION_SIZE_MAX: usize = 4 * 1_048_576;
 /// Local secondary indexes of a table.

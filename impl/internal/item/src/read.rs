@@ -6,8 +6,8 @@ use crate::key::{push_partition, push_terminated};
 use crate::key_layout::partition_form;
 use crate::limits::{PARTITION_KEY_SIZE_MAX, SEGMENTS_MAX, SORT_KEY_SIZE_MAX};
 use crate::{
-    AttributeValue, Condition, IndexName, Item, KeyAttribute, KeyLayout, KeySchema, PackedItem,
-    Projection, Rejection, TableName,
+    AttributeValue, Condition, IndexName, Item, KeyAttribute, KeyLayout, PackedItem, Projection,
+    Rejection, TableName,
 };
 use core::ops::{Bound, RangeInclusive};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 mod plan;
 
-pub use plan::{PagePlan, ReadPlan};
+pub use plan::PagePlan;
 
 /// Reads items with one partition key, in the order of their sort keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -310,12 +310,6 @@ impl KeyRange {
         (low, high)
     }
 
-    /// The range of the entries of an index, see [`crate::key_layout`].
-    #[must_use]
-    pub fn in_index(&self) -> StoreRange {
-        self.in_index_after(&[])
-    }
-
     /// Returns the range of index entries for a sort key of several attributes. `leading` fixes the
     /// values of the first attributes, and the bounds apply to the next one.
     fn in_index_after(&self, leading: &[Vec<u8>]) -> StoreRange {
@@ -365,15 +359,6 @@ fn successor(prefix: &[u8]) -> Bound<Vec<u8>> {
 }
 
 impl KeyCondition {
-    /// Returns the range of keys that satisfy the condition under `schema`.
-    ///
-    /// # Errors
-    /// When the tests do not fit the schema.
-    pub fn resolve(&self, schema: &KeySchema) -> Result<KeyRange, ReadError> {
-        let (range, _) = self.select(KeyLayout::of_table(schema)).map_err(plan::read_error)?;
-        Ok(range)
-    }
-
     /// Returns the keys that satisfy the condition under `layout`. The result is the range of the
     /// last tested sort attribute, and the encoded values of the sort attributes before it, which
     /// must be tested for equality.

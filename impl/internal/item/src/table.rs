@@ -1,9 +1,8 @@
 //! Tables as users define them and as the catalog holds them: names, keys, indexes, billing,
 //! tags, expiry.
 
-use crate::key::KeyError;
 use crate::limits::{TABLE_NAME_LENGTH_MAX, TABLE_NAME_LENGTH_MIN};
-use crate::{KeyAttribute, KeySchema, PackedItem, TableOptions};
+use crate::{KeyAttribute, KeySchema};
 use core::fmt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -252,60 +251,14 @@ impl TableDefinition {
         }
     }
 
-    /// Returns the named index, or the table itself if `index` is `None`, as a source for reads.
-    #[must_use]
-    pub fn source(&self, index: Option<&IndexName>) -> Option<Source<'_>> {
-        let Some(name) = index else {
-            return Some(Source {
-                kind: SourceKind::Table,
-                key_schema: self.key_schema.clone(),
-                projection: &IndexProjection::All,
-            });
-        };
-        if let Some(local) = self.local_indexes.iter().find(|index| index.name == *name) {
-            let partition = self.key_schema.partition.clone();
-            return Some(Source {
-                kind: SourceKind::Local,
-                key_schema: KeySchema { partition, sort: Some(local.sort.clone()) },
-                projection: &local.projection,
-            });
-        }
-        let global = self.global_indexes.iter().find(|index| index.name == *name)?;
-        Some(Source {
-            kind: SourceKind::Global,
-            key_schema: global.key_schema.clone(),
-            projection: &global.projection,
-        })
-    }
-
     /// The names of all indexes, the local ones first.
     pub fn index_names(&self) -> impl Iterator<Item = &IndexName> {
         let local = self.local_indexes.iter().map(|index| &index.name);
         local.chain(self.global_indexes.iter().map(|index| &index.name))
     }
-
-    /// Checks an item's index key attributes. Each one that is present must have the key's type,
-    /// and must not be empty or too long.
-    ///
-    /// # Errors
-    /// When an attribute is not valid for an index. The first such index is reported.
-    pub fn check_index_keys(&self, item: &PackedItem) -> Result<(), KeyError> {
-        self.check_written_index_keys(&TableOptions::default(), item, &|_| true)
-    }
 }
 
-/// A table or an index that a query or scan reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source<'d> {
-    /// Whether this is a table, a local index or a global index.
-    pub kind: SourceKind,
-    /// The key schema of the table or index.
-    pub key_schema: KeySchema,
-    /// The attributes that the table or index holds.
-    pub projection: &'d IndexProjection,
-}
-
-/// What a [`Source`] is.
+/// What a query or a scan reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SourceKind {
     /// The table itself.

@@ -7,7 +7,7 @@
 //! time. On two shared cores the noise is about 5 %. Run it with
 //! `cargo bench -p ringleader-table --bench put`.
 
-use ringleader_api::{Answer as ApiAnswer, Place, Request, parse};
+use ringleader_api::{Answer as ApiAnswer, Call, Request, Wording, parse_call};
 use ringleader_core::ids::LogIndex;
 use ringleader_item::{PackedItem, Put, TableDescription, TableId, TableOptions};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
@@ -44,12 +44,15 @@ fn put_body(id: u64, rest: &str) -> String {
     )
 }
 
-fn request(operation: &str, body: &str) -> Request {
-    parse(&format!("DynamoDB_20120810.{operation}"), body.as_bytes()).expect("a valid request")
+fn request(operation: &str, body: &str) -> Call {
+    parse_call(&format!("DynamoDB_20120810.{operation}"), body.as_bytes(), Wording::Latest)
+        .expect("a valid request")
 }
 
 fn put(body: &str) -> Put {
-    let Request::PutItem(put) = request("PutItem", body) else { panic!("not a put") };
+    let Call::Request(Request::PutItem(put)) = request("PutItem", body) else {
+        panic!("not a put")
+    };
     put
 }
 
@@ -58,8 +61,13 @@ fn table() -> TableDescription {
         "CreateTable",
         r#"{"TableName":"orders","BillingMode":"PAY_PER_REQUEST","AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"}]}"#,
     );
-    let Request::CreateTable(definition) = create else { panic!("not a table") };
-    TableDescription { definition, id: TableId(1), created_unix_ms: 0, expiry_attribute: None }
+    let Call::CreateTable(table) = create else { panic!("not a table") };
+    TableDescription {
+        definition: table.0,
+        id: TableId(1),
+        created_unix_ms: 0,
+        expiry_attribute: None,
+    }
 }
 
 fn create() -> Command {
@@ -107,7 +115,6 @@ fn sessions() {
 
 fn main() {
     sessions();
-    let place = Place::default();
     let wire = bincode::config::legacy();
     let condition = r#","ConditionExpression":"attribute_exists(id)""#;
     for (kind, rest) in [("put", ""), ("put if attribute_exists", condition)] {
@@ -147,7 +154,7 @@ fn main() {
             let command = write(put(body(at)));
             let answer = tables.execute(LogIndex(first + at), &command).expect("memory");
             let Answer::Written(written) = answer else { panic!("refused") };
-            black_box(ApiAnswer::PutItem(written.attributes.into()).encode(&place));
+            black_box(ApiAnswer::PutItem(written.attributes.into()).encode());
         });
     }
 
@@ -166,7 +173,9 @@ fn main() {
         .collect();
     let get = |at: u64| {
         let body = &bodies[usize::try_from(at % KEYS).expect("small")];
-        let Request::GetItem(get) = request("GetItem", body) else { panic!("not a get") };
+        let Call::Request(Request::GetItem(get)) = request("GetItem", body) else {
+            panic!("not a get")
+        };
         get
     };
     measure("  parse", |at| drop(black_box(get(at))));
@@ -177,6 +186,6 @@ fn main() {
     };
     measure("  parse + read", |at| drop(black_box(stored(at))));
     measure("  parse + read + encode", |at| {
-        black_box(ApiAnswer::GetItem { item: stored(at), consumed: None }.encode(&place));
+        black_box(ApiAnswer::GetItem { item: stored(at), consumed: None }.encode());
     });
 }

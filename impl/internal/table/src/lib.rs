@@ -30,8 +30,7 @@
 //! | `backup` | journals, copying and loading items, and the documents of the backup coordinator |
 //! | `global` | the replicas of a global table, and the records that pass between them |
 //! | `check` | comparing replicas, indexes and regions, repairing them, and undoing the effects of a wrong clock |
-//! | [`tables`] | the entry points: opening, executing, reading, snapshots |
-//! | `compat` | superseded interfaces |
+//! | `tables` | the entry points: opening, executing, reading, snapshots |
 
 #![forbid(unsafe_code)]
 
@@ -42,7 +41,6 @@ mod catalog;
 pub mod changes;
 #[doc(hidden)]
 pub mod check;
-mod compat;
 #[doc(hidden)]
 pub mod global;
 mod index;
@@ -50,22 +48,12 @@ mod item;
 pub mod partition;
 pub mod request;
 mod state;
-pub mod tables;
+mod tables;
 mod transaction;
 pub mod wire;
 
-pub use item::batch::check_batch_with;
+pub use item::batch::check_batch;
 pub use item::read::StoredItem;
 pub use request::Written;
-pub use tables::{TableError, Tables};
+pub use tables::{Costs, Records, TableError, Tables, restore};
 pub use transaction::two_phase;
-
-#[doc(hidden)]
-pub use compat::{catalogue, check_batch};
-#[doc(hidden)]
-pub use wire::v1::{self as command, Answer, Command, Found, Read};
-#[doc(hidden)]
-pub use wire::{v2, v3};
-
-#[doc(hidden)]
-pub use tables::restore;

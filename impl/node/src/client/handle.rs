@@ -43,12 +43,6 @@ impl Handle {
         Self { route, statuses, seen: Rc::new(Cell::new(seen)) }
     }
 
-    /// Returns the id of the group.
-    #[must_use]
-    pub fn group(&self) -> GroupId {
-        self.route.group
-    }
-
     /// Returns the id of this node's replica of the group. If the replica has been removed, returns
     /// the last id that was seen.
     #[must_use]

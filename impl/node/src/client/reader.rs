@@ -4,7 +4,7 @@
 use crate::clock::Clock;
 use crate::local::Local;
 use crate::system::{self, Hint};
-use ringleader_core::ids::{ReplicaId, Term};
+use ringleader_core::ids::Term;
 use ringleader_protocols::host::GroupId;
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::Recording;
@@ -45,13 +45,6 @@ impl<S: ReplicatedState> Reader<S> {
         self.local.with_replica(self.group, |it| {
             it.readable(self.clock.now()).map(|_| it.group().term())
         })?
-    }
-
-    /// Returns the replica that is catching up to become a member, if the local replica is the
-    /// leader.
-    #[must_use]
-    pub fn learner(&self) -> Option<ReplicaId> {
-        self.local.with_replica(self.group, |it| it.group().learner())?
     }
 
     /// Returns the flight recording of the replica's latest inputs, or `None` if the node has

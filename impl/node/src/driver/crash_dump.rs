@@ -41,7 +41,7 @@ fn write(path: &Path, recording: &Recording, key: Option<&Key>) -> io::Result<()
 pub(super) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
     match replica.replay_flight() {
         Ok(inputs) => {
-            tracing::info!(target: "ringleader_node::evidence", inputs, "flight replay is equal");
+            tracing::info!(inputs, "flight replay is equal");
         }
         Err(deviation) => panic!("FLIGHT-1: flight replay differs: {deviation}"),
     }

@@ -95,11 +95,6 @@ impl Config {
         Self { id, addresses, joins: true, ..Self::new(name, founders, 0, directory) }
     }
 
-    /// Like [`Config::member_address`], for an id below 256.
-    pub fn address(self, id: u8, address: impl Into<String>) -> Self {
-        self.member_address(id.into(), address)
-    }
-
     /// Sets the address of a member, which may be this member. This overrides both a founder's
     /// address and the address that a member was added with. A member whose id is 64 or higher also
     /// announces its own address to the members that it connects to, and the announced address then

@@ -6,7 +6,7 @@ use super::error::Error;
 use super::lane::{Budget, Lane, Work};
 use super::pending::{Pending, Reply};
 use super::reads::{Closure, Kind, Read};
-use super::report::{Peer, Report, Status, short_id};
+use super::report::{Peer, Report};
 use super::thread::{Change, Channels, IS_MEMBERS_THREAD, Job, Lanes, in_memory, on_disk};
 use ringleader_replica::embed::{BYTES_MAX, DiskStateMachine, StateMachine};
 use std::any::Any;
@@ -304,31 +304,6 @@ impl Member {
     /// [`Error::Unknown`], repeat the call.
     pub fn recover_alone(&self) -> Pending<()> {
         self.change(Change::Recover)
-    }
-
-    /// Like [`Member::add_voter`], for an id below 256.
-    pub fn add_member(&self, id: u8, address: impl Into<String>) -> Pending<()> {
-        self.add_voter(id.into(), address)
-    }
-
-    /// Like [`Member::remove`], for an id below 256.
-    pub fn remove_member(&self, id: u8) -> Pending<()> {
-        self.remove(id.into())
-    }
-
-    /// Returns the ids and addresses of the voters in [`Member::membership`]. The call is refused
-    /// if an id is above 255.
-    pub fn members(&self) -> Pending<BTreeMap<u8, String>> {
-        let membership = self.membership();
-        Pending::new(async move {
-            let voters = membership.await?.into_iter().filter(|(_, peer)| peer.votes);
-            voters.map(|(id, peer)| Ok((short_id(id)?, peer.address))).collect()
-        })
-    }
-
-    /// Returns a subset of [`Member::report`]. The call is refused if an id is above 255.
-    pub fn status(&self) -> Pending<Status> {
-        self.submit_job(0, Job::Status)
     }
 
     /// Hands over leadership, takes a snapshot and stops the member. Open calls fail. The result is

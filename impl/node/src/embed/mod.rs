@@ -53,7 +53,7 @@ pub use config::Config;
 pub use error::Error;
 pub use member::Member;
 pub use pending::Pending;
-pub use report::{Peer, PendingChange, Report, Role, Status};
+pub use report::{Peer, PendingChange, Report, Role};
 pub use ringleader_replica::embed::{
     BYTES_MAX, Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine,
 };

@@ -1,6 +1,5 @@
 //! A member's view of itself and the other members.
 
-use super::error::Error;
 use super::service::{Service, State};
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Standing;
@@ -63,6 +62,9 @@ pub struct Report {
     pub trimmed: u64,
     /// All members including this one, keyed by id, as of the last applied entry.
     pub members: BTreeMap<u64, Peer>,
+    /// The ids of the other processes to which a connection is open. Unlike [`Report::members`], this
+    /// includes those that are waiting to be added.
+    pub connected: Vec<u64>,
     /// The error of the most recent failed attempt to connect to any member, however long ago that
     /// was.
     pub connection_error: Option<String>,
@@ -142,9 +144,11 @@ impl<S: State> Service<S> {
     pub(super) fn report(&self) -> Report {
         // A member table received from another member may show that this member was removed.
         let was_removed = self.offered.borrow().has_left(self.node.id());
+        let connected = self.node.peers().into_iter().filter(|&it| self.node.is_reachable(it));
         let empty = Report {
             id: self.node.id().0,
             role: if was_removed { Role::Removed } else { Role::Joining },
+            connected: connected.map(|it| it.0).collect(),
             connection_error: self.node.0.network.last_failure(),
             snapshot_error: self.bridge.snapshot_failures().1,
             version: self.agreement.version,
@@ -232,43 +236,4 @@ impl<S: State> Service<S> {
 pub(super) fn has_applied_own_term<S: State>(replica: &Replica<S>) -> bool {
     let raft = replica.group();
     raft.log().term_at(replica.status().applied) == Some(raft.term())
-}
-
-/// Converts an id to the `u8` that the API of the first release uses.
-pub(super) fn short_id(id: u64) -> Result<u8, Error> {
-    let why =
-        |_| format!("member {id} has an id above 255, so use `report` or `membership` instead");
-    u8::try_from(id).map_err(why).map_err(Error::Refused)
-}
-
-/// A shorter [`Report`], for clusters whose ids are below 256.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Status {
-    /// This member's id.
-    pub id: u8,
-    /// The id of the leader, if this member knows it.
-    pub leader: Option<u8>,
-    /// The current Raft term.
-    pub term: u64,
-    /// The index of the last entry that this member has applied.
-    pub applied: u64,
-    /// The index of the last entry that this member has trimmed from its log.
-    pub trimmed: u64,
-    /// The other members to which a connection is open.
-    pub connected: Vec<u8>,
-    /// The error of the most recent failed attempt to connect to any member, however long ago that
-    /// was.
-    pub connection_error: Option<String>,
-}
-
-impl Status {
-    pub(super) fn of<S: State>(service: &Service<S>) -> Result<Self, Error> {
-        let Report { id, leader, term, applied, trimmed, connection_error, .. } = service.report();
-        let node = &service.node;
-        let connected = node.peers().into_iter().filter(|&it| node.is_reachable(it));
-        let connected = connected.map(|NodeId(id)| short_id(id)).collect::<Result<_, _>>()?;
-        let (id, leader) = (short_id(id)?, leader.map(short_id).transpose()?);
-        Ok(Self { id, leader, term, applied, trimmed, connected, connection_error })
-    }
 }

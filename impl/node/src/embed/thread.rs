@@ -8,7 +8,7 @@ use super::error::Error;
 use super::lane::{Budget, Lane, Work};
 use super::pending::Reply;
 use super::reads::{Kind, Read};
-use super::report::{Peer, Report, Role, Status};
+use super::report::{Peer, Report, Role};
 use super::service::{Service, State};
 use crate::node::Node;
 use ring::rand::{SystemRandom, generate};
@@ -40,7 +40,6 @@ pub(super) enum Job {
     Membership(Reply<BTreeMap<u64, Peer>>),
     Snapshot(Reply<u64>),
     Backup(PathBuf, Reply<u64>),
-    Status(Reply<Status>),
 }
 
 /// An administrative call that changes the cluster.
@@ -63,7 +62,6 @@ impl Work for Job {
             Self::Change(_, reply) => reply.send(Err(error)),
             Self::Membership(reply) => reply.send(Err(error)),
             Self::Snapshot(reply) | Self::Backup(_, reply) => reply.send(Err(error)),
-            Self::Status(reply) => reply.send(Err(error)),
         }
     }
 }
@@ -284,7 +282,6 @@ async fn carry_out<S: State>(service: Rc<Service<S>>, job: Job) {
         Job::Membership(reply) => answer(&service, reply, service.membership().await),
         Job::Snapshot(reply) => answer(&service, reply, service.take_snapshot().await),
         Job::Backup(path, reply) => answer(&service, reply, service.backup(path).await),
-        Job::Status(mut reply) => reply.send(Status::of(&service)),
     }
 }
 

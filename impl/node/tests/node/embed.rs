@@ -104,7 +104,10 @@ impl Site {
 
     fn config(&self, id: u8) -> Config {
         let config = Config::new("tape", &self.addresses[..self.founders], id, self.path(id));
-        config.address(id, self.address(id)).timeout(TIMEOUT).snapshot_interval(64 << 10)
+        config
+            .member_address(id.into(), self.address(id))
+            .timeout(TIMEOUT)
+            .snapshot_interval(64 << 10)
     }
 
     fn first_start(&self, id: u8) -> Member {

@@ -296,7 +296,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Advances the transfer of a repair snapshot. See [`Replica::donate`].
+    /// Advances the transfer of a repair snapshot. See [`Replica::send_repair_snapshot`].
     pub fn send_repair_snapshot(
         &mut self,
         group: GroupId,
@@ -304,16 +304,6 @@ impl<S: ReplicatedState> Host<S> {
     ) -> Result<Offer<S::Snapshot>, StateError> {
         self.touch(group)
             .map_or(Ok(Offer::Withdrawn), |it| it.replica.send_repair_snapshot(transfer))
-    }
-
-    /// The released name of [`Self::send_repair_snapshot`].
-    #[doc(hidden)]
-    pub fn donate(
-        &mut self,
-        group: GroupId,
-        transfer: &mut RepairSnapshot,
-    ) -> Result<Offer<S::Snapshot>, StateError> {
-        self.send_repair_snapshot(group, transfer)
     }
 
     /// Returns this node's replica of a group.
@@ -337,13 +327,6 @@ impl<S: ReplicatedState> Host<S> {
     #[must_use]
     pub fn peer_list(&self, group: GroupId) -> Option<&PeerList> {
         Some(&self.replicas.get(&group)?.record.roster).filter(|peer_list| peer_list.version > 0)
-    }
-
-    /// The released name of [`Self::peer_list`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn roster(&self, group: GroupId) -> Option<&PeerList> {
-        self.peer_list(group)
     }
 
     /// Returns the node that holds a slot of a group.

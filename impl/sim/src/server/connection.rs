@@ -7,7 +7,7 @@ use super::world::World;
 use bytes::BytesMut;
 use ringleader::simulated::signed_headers_in;
 use ringleader_api::native::{self, IN_SESSION, InSession, NativeAnswer, NativeRequest};
-use ringleader_api::{Answer, Place, Request, session};
+use ringleader_api::{Answer, Call, Request, Wording, session};
 use ringleader_node::system::SimulatedStream;
 use ringleader_wire::{codec, exchange};
 use serde_json::{Value, json};
@@ -126,10 +126,10 @@ impl Connections {
         operation: &str,
         body: &[u8],
     ) -> Option<Reply> {
-        let request = match native::parse_json(operation, body) {
-            Ok(Request::GetItem(get)) => NativeRequest::Get(get),
-            Ok(Request::PutItem(put)) => NativeRequest::Put(put),
-            Ok(Request::DeleteItem(delete)) => NativeRequest::Delete(delete),
+        let request = match native::parse_json_call(operation, body, Wording::Latest) {
+            Ok(Call::Request(Request::GetItem(get))) => NativeRequest::Get(get),
+            Ok(Call::Request(Request::PutItem(put))) => NativeRequest::Put(put),
+            Ok(Call::Request(Request::DeleteItem(delete))) => NativeRequest::Delete(delete),
             _ => NativeRequest::Json { operation: operation.to_owned(), body: body.to_vec() },
         };
         let mut bytes = Vec::new();
@@ -268,7 +268,7 @@ fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the workload asks for nothing else")]
     let (status, body) = match answer {
         NativeAnswer::Item(item) => {
-            let found = json(&Answer::GetItem { item, consumed: None }.encode(&Place::default()));
+            let found = json(&Answer::GetItem { item, consumed: None }.encode());
             (
                 200,
                 if operation == "GetItem" { found } else { json!({ "Attributes": found["Item"] }) },

@@ -3,7 +3,6 @@
 //! Keys and values live in one arena, each value right after its key until it outgrows its space. So a
 //! change needs no allocation of its own, and a delta of millions of keys is freed in one step.
 
-use std::hash::{BuildHasher, RandomState};
 use std::ops::Bound;
 
 use hashbrown::HashTable;
@@ -94,8 +93,6 @@ pub(crate) struct Delta {
     /// The hash index. It stores each key's hash with the entry's offset, so that growing the table
     /// does not have to read the keys.
     table: HashTable<(u64, usize)>,
-    /// A randomly seeded hasher, because clients choose the keys.
-    hasher: RandomState,
     /// The sorted index over the same entries.
     order: Order,
 }
@@ -116,14 +113,9 @@ impl Delta {
         self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
     }
 
-    /// Returns a key's entry, if the key was changed in this delta.
-    pub(crate) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
-        self.get_hashed(self.hasher.hash_one(key), key)
-    }
-
-    /// Looks up a key like `get`, but with a precomputed hash, so that a caller can search several
-    /// deltas with one hash. All calls on one delta must use the same hash function.
-    pub(crate) fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
+    /// Returns a key's entry, if the key was changed in this delta. The caller hashes the key, so that
+    /// it can search several deltas with one hash. All calls on one delta must use the same hash function.
+    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
         self.find(hash, key).map(|at| self.entry(at))
     }
 
@@ -132,12 +124,8 @@ impl Delta {
         self.table.len()
     }
 
-    pub(crate) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
-        self.set_hashed(self.hasher.hash_one(key), key, value);
-    }
-
-    /// Sets a key like `set`, but with a hash that the caller has computed.
-    pub(crate) fn set_hashed(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
+    /// Records a key's newest value. `hash` is as for [`Delta::get`].
+    pub(crate) fn set(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
         let at = self.find(hash, key).unwrap_or_else(|| {
             let at = self.arena.add(key);
             self.table.insert_unique(hash, (hash, at), |it| it.0);
@@ -174,6 +162,7 @@ mod tests {
     use proptest::prelude::*;
     use proptest::{collection::vec, option};
     use std::collections::BTreeMap;
+    use xxhash_rust::xxh3::xxh3_64 as hash;
 
     proptest! {
         #[test]
@@ -182,8 +171,8 @@ mod tests {
         ) {
             let (mut delta, mut expected) = (Delta::default(), BTreeMap::new());
             for (key, value) in &changes {
-                assert_eq!(delta.get(key).map(|it| it.1), expected.insert(&key[..], value.as_deref()));
-                delta.set(key, value.as_deref());
+                assert_eq!(delta.get(hash(key), key).map(|it| it.1), expected.insert(&key[..], value.as_deref()));
+                delta.set(hash(key), key, value.as_deref());
                 assert!(delta.entries().eq(expected.clone()));
             }
         }
@@ -196,7 +185,8 @@ mod tests {
             let mut delta = Delta::default();
             let fill = || {
                 for number in 0..20_000 {
-                    delta.set(&step.wrapping_mul(number).to_be_bytes(), Some(&[0; 10]));
+                    let key = step.wrapping_mul(number).to_be_bytes();
+                    delta.set(hash(&key), &key, Some(&[0; 10]));
                 }
                 // Do not count the arena's spare capacity, because untouched pages take no memory.
                 delta.arena.0.shrink_to_fit();
@@ -209,7 +199,7 @@ mod tests {
     #[test]
     fn a_value_that_grows_leaves_little_behind_and_that_counts() {
         let mut delta = Delta::default();
-        (0..=1_000).for_each(|length| delta.set(b"key", Some(&vec![0; length])));
+        (0..=1_000).for_each(|length| delta.set(hash(b"key"), b"key", Some(&vec![0; length])));
         assert!((3_000..4_700).contains(&delta.bytes()), "{}", delta.bytes());
     }
 }

@@ -46,16 +46,6 @@ pub use caught::{caught, is_catching};
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
 
-#[doc(hidden)]
-#[cfg(feature = "btree")]
-pub use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
-
-/// The former name of [`Flushing`]. Unlike a type alias, a re-export lets programs import the variants.
-#[deprecated(note = "renamed to `Flushing`")]
-#[doc(hidden)]
-#[cfg(feature = "btree")]
-pub use crate::compat::tree::Flushing as Folding;
-
 /// The work that an engine has done for reads since it was opened. The difference between two
 /// readings is the cost of the reads in between, independent of the computer's speed.
 #[doc(hidden)]

@@ -75,7 +75,7 @@ impl Layer {
     fn set(&mut self, space: Space, hash: u64, key: &[u8], value: Option<&[u8]>) {
         let rows = &mut self.shard(space).rows;
         let before = rows.bytes();
-        rows.set_hashed(hash, key, value);
+        rows.set(hash, key, value);
         self.bytes += rows.bytes() - before;
     }
 
@@ -142,7 +142,7 @@ impl Layers {
 
     pub(super) fn get(&self, space: Space, hash: u64, key: &[u8]) -> Lookup<'_> {
         for shard in self.dirty().chain(&self.cache).filter_map(|it| it.shards.get(&space)) {
-            if let Some((_, value)) = shard.rows.get_hashed(hash, key) {
+            if let Some((_, value)) = shard.rows.get(hash, key) {
                 return Lookup::Known(value);
             }
             if shard.complete.contains(key) {

@@ -1,7 +1,7 @@
-//! Tests every crash point of one script that uses the log and the tree on the same disk, as a node
+//! Tests every crash point of one script that uses the log and the store on the same disk, as a node
 //! does.
 //!
-//! The script has 54 steps. It is interrupted at each of its disk operations in three ways: by a
+//! The script has 72 steps. It is interrupted at each of its disk operations in three ways: by a
 //! crash, by an I/O error (a failed sync, if the operation is a sync), and by a lack of space.
 //! Recovery then runs on the contents of the page cache and on the images that a power loss could
 //! leave. It must produce the same state as a `MemoryEngine` with every acknowledged entry (`WAL-1`
@@ -13,12 +13,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_storage::disk::{Disk, Fault, SimulatedDisk};
-use ringleader_storage::engine::{Change, Engine, Flushing, MemoryEngine, TreeEngine, TreeOptions};
+use ringleader_storage::engine::{Change, Engine, MemoryEngine};
+use ringleader_storage::store::{Store, StoreOptions, View};
 use ringleader_storage::wal::{Lsn, Options, Wal};
 
 use Step::{Apply, Checkpoint, Commit, Trim};
@@ -26,18 +28,12 @@ use Step::{Apply, Checkpoint, Commit, Trim};
 /// Log options with which two groups fill a segment.
 const LOG: Options = Options { owner: 3, segment_length: 3 * 4096 };
 
-/// Tree limits so small that `apply` triggers flushes by itself, and each flush takes several
-/// transactions.
-const TREE: TreeOptions = TreeOptions {
-    delta_bytes_max: 1_500,
-    folding: Flushing::Inline,
-    fold_keys_max: 5,
-    cache_bytes: 1 << 20,
-};
+/// A memory budget so small that applying entries makes the store flush by itself.
+const STORE: StoreOptions = StoreOptions::new(12_000, 7);
 
 /// The number of disk operations in the script. It is pinned so that a shrinking test matrix is
 /// noticed.
-const POINTS: u64 = 376;
+const POINTS: u64 = 373;
 
 /// The minimum number of disk images that each matrix recovers. The exact number differs between
 /// debug and release builds.
@@ -52,7 +48,7 @@ type Fallible<T = ()> = Result<T, Box<dyn Error>>;
 enum Step {
     /// Appends this many entries and commits them as one group.
     Commit(u64),
-    /// Applies the log entries that the tree does not hold yet.
+    /// Applies the log entries that the store does not hold yet.
     Apply,
     Checkpoint,
     /// Trims the log as far as the last checkpoint allows.
@@ -62,7 +58,7 @@ enum Step {
 fn script() -> Vec<Step> {
     let asked = [Commit(1), Apply, Commit(2), Apply, Commit(1), Checkpoint, Apply, Commit(1), Trim];
     let unasked = [Commit(3), Commit(1), Apply, Commit(1), Trim, Apply, Commit(2), Apply, Trim];
-    [asked, unasked].concat().repeat(3)
+    [asked, unasked].concat().repeat(4)
 }
 
 /// Returns the payload of entry `index`: its number, repeated often enough that a group spans
@@ -108,20 +104,20 @@ struct Promises {
     checkpointed: u64,
 }
 
-struct Store {
+struct Layers {
     wal: Wal,
-    tree: TreeEngine,
+    view: View,
     /// Where the entries are in the log, by index.
     positions: BTreeMap<u64, Lsn>,
 }
 
-impl Store {
+impl Layers {
     fn open(disk: &SimulatedDisk) -> Fallible<Self> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let (wal, recovered) = Wal::open_or_create(&disk, LOG)?;
-        let tree = TreeEngine::open_on(&disk, "tree", TREE)?;
+        let view = Store::open_on(&disk, STORE)?.view(0);
         let positions = recovered.records().map(|it| it.map(|it| (index_of(&it.payload), it.lsn)));
-        Ok(Self { wal, tree, positions: positions.collect::<Result<_, _>>()? })
+        Ok(Self { wal, view, positions: positions.collect::<Result<_, _>>()? })
     }
 
     fn step(&mut self, step: Step, promises: &mut Promises) -> Fallible {
@@ -136,36 +132,37 @@ impl Store {
                 promises.acknowledged = promises.appended;
             }
             Apply => {
-                for (&index, &lsn) in self.positions.range(self.tree.applied() + 1..) {
-                    self.tree.apply(index, &changes(&self.wal.reader().read(lsn)?.payload))?;
+                for (&index, &lsn) in self.positions.range(self.view.applied() + 1..) {
+                    self.view.apply(index, &changes(&self.wal.reader().read(lsn)?.payload))?;
                 }
+                self.view.store().run_jobs()?;
             }
             Checkpoint => {
-                self.tree.checkpoint()?;
+                self.view.store().flush()?;
             }
             Trim => {
-                if let Some(&lsn) = self.positions.get(&self.tree.checkpointed()?) {
+                if let Some(&lsn) = self.positions.get(&self.view.checkpointed()?) {
                     self.wal.trimmer().trim(lsn)?;
                 }
             }
         }
-        promises.checkpointed = self.tree.checkpointed()?;
+        promises.checkpointed = self.view.checkpointed()?;
         Ok(())
     }
 
     /// Opens both layers, replays the log and checks that everything acknowledged is present. The
     /// recovered entries count as acknowledged from then on.
     fn recover(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible<Self> {
-        let mut store = Self::open(disk)?;
-        let last = store.positions.keys().next_back().copied().unwrap_or(0);
+        let mut layers = Self::open(disk)?;
+        let last = layers.positions.keys().next_back().copied().unwrap_or(0);
         ensure(last >= promises.acknowledged, "an acknowledged entry is lost")?;
         ensure([promises.acknowledged, promises.appended].contains(&last), "a group is not whole")?;
-        ensure(store.tree.applied() >= promises.checkpointed, "a checkpoint is lost")?;
-        store.compare(store.tree.applied())?;
+        ensure(layers.view.applied() >= promises.checkpointed, "a checkpoint is lost")?;
+        layers.compare(layers.view.applied())?;
         (promises.appended, promises.acknowledged) = (last, last);
-        store.step(Apply, promises)?;
-        store.compare(last)?;
-        Ok(store)
+        layers.step(Apply, promises)?;
+        layers.compare(last)?;
+        Ok(layers)
     }
 
     fn compare(&self, upto: u64) -> Fallible {
@@ -173,10 +170,11 @@ impl Store {
         for index in 1..=upto {
             oracle.apply(index, &changes(&entry(index)))?;
         }
-        ensure(everything(&self.tree)? == everything(&oracle)?, "the tree differs from the oracle")
+        let held = self.view.store().blocking(|| everything(&self.view))?;
+        ensure(held == everything(&oracle)?, "the store differs from the oracle")
     }
 
-    /// Ends the process without a chance to close the tree.
+    /// Ends the process without a chance to close the store.
     fn kill(self, disk: &SimulatedDisk) {
         disk.crash_after(0);
         drop(self);
@@ -186,8 +184,8 @@ impl Store {
 
 /// Runs the script until something fails, and closes both layers.
 fn run(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible {
-    let mut store = Store::open(disk)?;
-    script().into_iter().try_for_each(|step| store.step(step, promises))
+    let mut layers = Layers::open(disk)?;
+    script().into_iter().try_for_each(|step| layers.step(step, promises))
 }
 
 /// Returns the disks that a power loss could leave: all images if there are few, and otherwise the
@@ -213,12 +211,9 @@ fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
             }));
         }
     } else {
-        let mut random = DefaultHasher::new();
+        let mut random = SplitMix64::seed_from_u64(seed);
         for _ in 0..3 {
-            disks.push(after(&mut |options| {
-                seed.hash(&mut random);
-                usize::try_from(random.finish() % options as u64).unwrap()
-            }));
+            disks.push(after(&mut |options| random.next_u32() as usize % options));
         }
     }
     disks
@@ -226,12 +221,12 @@ fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
 
 /// Recovers, trims and writes on top of the recovered state, loses power, and recovers again.
 fn check(disk: &SimulatedDisk, mut promises: Promises) -> Fallible {
-    let mut store = Store::recover(disk, &mut promises)?;
-    store.step(Trim, &mut promises)?;
-    store.step(Commit(1), &mut promises)?;
-    store.kill(disk);
+    let mut layers = Layers::recover(disk, &mut promises)?;
+    layers.step(Trim, &mut promises)?;
+    layers.step(Commit(1), &mut promises)?;
+    layers.kill(disk);
     disk.lose_power(&mut |_| 0);
-    Store::recover(disk, &mut promises).map_err(|it| format!("second recovery: {it}"))?.kill(disk);
+    Layers::recover(disk, &mut promises).map_err(|it| format!("second recovery: {it}"))?.kill(disk);
     Ok(())
 }
 
@@ -259,18 +254,18 @@ fn matrix(strike: impl Fn(&SimulatedDisk, u64)) -> usize {
 #[test]
 fn the_script_flushes_trims_and_reuses_segments() {
     let (disk, mut promises) = (SimulatedDisk::new(), Promises::default());
-    let mut store = Store::open(&disk).unwrap();
+    let mut layers = Layers::open(&disk).unwrap();
     let (mut flushes, mut reused) = (0, 0);
     for step in script() {
         let (names, before) = (disk.list().unwrap(), promises.checkpointed);
-        store.step(step, &mut promises).unwrap();
+        layers.step(step, &mut promises).unwrap();
         flushes += usize::from(matches!(step, Apply) && promises.checkpointed > before);
         // A file name disappears during a commit only if a trimmed segment was renamed for reuse.
         let is_gone = names.iter().any(|name| disk.open(name).is_err());
         reused += usize::from(matches!(step, Commit(_)) && is_gone);
     }
-    drop(store);
-    assert_eq!((script().len(), flushes, reused, disk.operations()), (54, 9, 9, POINTS));
+    drop(layers);
+    assert_eq!((script().len(), flushes, reused, disk.operations()), (72, 12, 13, POINTS));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ringleader_storage::disk::{DirectoryDisk, Disk};
-use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
+use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_storage::wal::{OpenError, Options, Wal};
 
 fn disk(path: &Path) -> Arc<dyn Disk> {
@@ -148,7 +148,7 @@ fn a_new_store_is_private_and_an_existing_one_becomes_so() {
         let (mut wal, _) = Wal::open_or_create(&disk, options).unwrap();
         wal.append(0, b"private");
         wal.commit().unwrap();
-        TreeEngine::open_on(&disk, "tree.redb", TreeOptions::default()).unwrap();
+        Store::open_on(&disk, StoreOptions::new(1 << 20, 1)).unwrap();
         assert_eq!(mode(&path), 0o700);
         files_in(&path).for_each(|file| assert_eq!(mode(&file), 0o600, "{}", file.display()));
     };
@@ -199,22 +199,5 @@ fn a_long_log_holds_few_descriptors() {
     for (record, position) in (0..).zip(positions) {
         assert_eq!(wal.reader().read(position).unwrap().payload, [record]);
         assert_few();
-    }
-}
-
-#[test]
-fn a_tree_that_installs_snapshots_holds_two_descriptors_at_most() {
-    let directory = tempfile::tempdir().unwrap();
-    let disk = disk(directory.path());
-    let of_disk = descriptors_in(directory.path());
-    let mut engine = TreeEngine::open_on(&disk, "tree.redb", TreeOptions::default()).unwrap();
-    for index in 1..4 {
-        // The first transfer is abandoned.
-        engine.stage(0, b"\x01").unwrap();
-        engine.stage(0, b"\x01").unwrap();
-        assert_eq!(descriptors_in(directory.path()), of_disk + 2);
-        engine.finish_staging(index).unwrap();
-        engine.install(index).unwrap();
-        assert_eq!(descriptors_in(directory.path()), of_disk + 1);
     }
 }

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_storage::disk::{Fault, SimulatedDisk};
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{BTREE_FILE, FLAT_FILE, LSM_DIRECTORY, Store, StoreError};
@@ -52,11 +54,8 @@ fn a_flat_store_survives_a_crash_or_an_error_at_every_operation() {
 fn survives_every_operation(on: fn(SimulatedDisk) -> Place) {
     let whole = SimulatedDisk::new();
     write_rounds(&on(whole.clone()), &mut 0).unwrap();
-    let mut seed = 1_usize;
-    let mut choose = |choices: usize| {
-        seed = seed.wrapping_mul(0x9E37_79B9).wrapping_add(12_345);
-        (seed >> 16) % choices
-    };
+    let mut random = SplitMix64::seed_from_u64(1);
+    let mut choose = |choices: usize| random.next_u32() as usize % choices;
     for operation in 0..whole.operations() {
         for (is_error, loses_power) in [(false, true), (false, false), (true, true)] {
             let disk = SimulatedDisk::new();

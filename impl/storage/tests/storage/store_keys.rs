@@ -5,10 +5,11 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use ringleader_storage::disk::{Disk, SimulatedDisk};
-use ringleader_storage::engine::{Change, Engine, Flushing, TreeEngine, TreeOptions};
+use ringleader_storage::disk::Disk;
+use ringleader_storage::engine::{Change, Engine};
 use ringleader_storage::store::View;
 
+use crate::store_import::{disk_with, tree_of};
 use crate::stores::{Backend, Map, Place, contents};
 
 /// Returns keys with lengths around every limit. Many are prefixes of each other, or differ only in
@@ -82,12 +83,7 @@ fn long_keys_are_written_read_scanned_and_deleted() {
 /// The first release stored index entries whose keys were as long as an item.
 #[test]
 fn an_old_tree_with_long_keys_is_imported_whole() {
-    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
-    let options = TreeOptions { folding: Flushing::Inline, ..TreeOptions::default() };
-    let mut tree = TreeEngine::open_on(&disk, "tree.redb", options).unwrap();
-    tree.apply(1, &puts(&rows())).unwrap();
-    tree.checkpoint().unwrap();
-    drop(tree);
+    let disk: Arc<dyn Disk> = Arc::new(disk_with(&[("tree.redb", &tree_of(1, &rows()))]));
     let place = Place::new(Backend::Lsm);
     place.open(1 << 20).unwrap().view(0).import_tree(&disk, "tree.redb", &mut |_| {}).unwrap();
     assert!(contents(&place.open(1 << 20).unwrap().view(0)).unwrap() == rows());

@@ -3,6 +3,8 @@
 
 use std::fs;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_storage::disk::{DiskFaults, DiskSetting, Volume};
 use ringleader_storage::engine::{Change, Engine};
 use ringleader_storage::store::{Store, StoreError, StoreOptions};
@@ -118,11 +120,8 @@ fn tombstones_go_unless_they_hide_an_entry_that_stays() {
 #[test]
 fn reclaiming_neither_loses_a_key_nor_brings_one_back() {
     let mut small = Small::filled();
-    let mut state = 1_u32;
-    let mut random = move |bound: u32| {
-        state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        (state >> 8) % bound
-    };
+    let mut generator = SplitMix64::seed_from_u64(1);
+    let mut random = |bound: u32| generator.next_u32() % bound;
     for round in 2..20 {
         let (start, step) = (random(KEYS), 1 + random(3) as usize);
         small.apply((start..start + 400).step_by(step).map(delete));

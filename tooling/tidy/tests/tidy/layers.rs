@@ -26,7 +26,6 @@ const CLUSTER: Layers = Layers {
 const TABLE: Layers = Layers {
     folder: "impl/internal/table/src/",
     rows: &[
-        &["compat"],
         &["tables"],
         &["backup", "check", "global", "partition"],
         &["catalog"],

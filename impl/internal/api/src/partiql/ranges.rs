@@ -264,7 +264,11 @@ mod tests {
     use super::super::parser::parse;
     use super::*;
     use proptest::prelude::*;
-    use ringleader_item::{Item, KeyCondition, KeyKind, KeySchema, PackedItem};
+    use ringleader_item::{
+        BillingMode, Item, KeyCondition, KeyKind, KeySchema, PackedItem, Query, ReturnCapacity,
+        Select, TableDefinition, TableName, TableOptions,
+    };
+    use std::ops::RangeBounds;
 
     const KEYS: [&str; 7] = ["a", "aa", "ab", "b", "ba", "c", "d"];
 
@@ -284,11 +288,28 @@ mod tests {
 
     /// The keys that the reads of a clause look at, in order.
     fn looked_at(reads: Vec<Option<KeyTest>>) -> Vec<&'static str> {
+        let name = TableName::new("shop").unwrap();
+        let table = TableDefinition::new(name, schema(), BillingMode::PayPerRequest);
         let of_read = |test: Option<KeyTest>| {
             let tests = [("pk".to_owned(), KeyTest::Equal("p".into()))].into_iter();
             let tests = tests.chain(test.map(|it| ("sk".to_owned(), it))).collect();
-            let range = KeyCondition { tests }.resolve(&schema()).unwrap();
-            KEYS.into_iter().filter(move |it| range.contains(it.as_bytes()))
+            let query = Query {
+                table: table.name.clone(),
+                index: None,
+                condition: KeyCondition { tests },
+                filter: None,
+                select: Select::Count,
+                limit: None,
+                forward: true,
+                consistent_read: false,
+                start: None,
+                capacity: ReturnCapacity::None,
+            };
+            let range = query.plan_page(&table, &TableOptions::default()).unwrap().range;
+            KEYS.into_iter().filter(move |&it| {
+                let key = Item::from([("pk", "p".into()), ("sk", it.into())]);
+                range.contains(&schema().key_of_attributes(&key).unwrap().as_bytes().to_vec())
+            })
         };
         reads.into_iter().flat_map(of_read).collect()
     }

@@ -1,7 +1,9 @@
 //! Tests how much memory parsing the JSON of a request allocates. See
 //! `docs/internals/decisions/storage.md`.
 
-use ringleader_api::native::parse_json;
+use crate::dialogue::parse;
+use ringleader_api::native::parse_json_call;
+use ringleader_api::{ApiError, Call, Wording};
 
 /// Request templates, one per line: an operation followed by its parameters. Three kinds of
 /// brackets repeat their content, with `%` replaced by the number of the copy:
@@ -63,6 +65,10 @@ fn request(line: &str, count: usize) -> (&str, String) {
     (operation, body)
 }
 
+fn parse_json(operation: &str, body: &[u8]) -> Result<Call, ApiError> {
+    parse_json_call(operation, body, Wording::Latest)
+}
+
 #[test]
 #[ignore = "slow"]
 fn json_in_a_frame_allocates_a_mebibyte_and_sixteen_times_its_length() {
@@ -113,7 +119,7 @@ fn http_takes_the_most_intricate_value_but_not_any_number_of_times() {
         let line = format!(r#"UpdateItem "Key":{{}},{values},"UpdateExpression":"SET {actions}""#);
         request(&line, 80_000).1.into_bytes()
     };
-    let over_http = |actions| ringleader_api::parse("DynamoDB_20120810.UpdateItem", &body(actions));
+    let over_http = |actions| parse("UpdateItem", body(actions));
     let refused = parse_json("UpdateItem", &body("a=:a")).unwrap_err().to_string();
     assert!(refused.contains("bytes of memory; HTTP allows more"), "{refused}");
     assert_eq!(over_http("a=:a").err(), None);

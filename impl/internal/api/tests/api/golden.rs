@@ -1,20 +1,20 @@
 //! Requests and their translation, answers and their bytes, errors and their documents.
 
-use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request, Written, parse};
+use crate::dialogue::{parse, request};
+use ringleader_api::answer::encode_changed_table;
+use ringleader_api::{
+    Answer, ApiError, Call, ErrorKind, Place, Request, Wording, Written, parse_call,
+};
 use ringleader_item::{
     AttributeValue, BillingMode, Comparator, Condition, Get, Item, KeyAttribute, KeyKind,
     KeySchema, Number, Operand, PackedItem, Path, PathElement, Predicate, Put, Refusal,
     ReturnCapacity, ReturnOld, Step, TableDefinition, TableDescription, TableId, TableName,
-    TableReport,
+    TableOptions, TableReport,
 };
-
-fn request(operation: &str, body: &str) -> Result<Request, ApiError> {
-    parse(&format!("DynamoDB_20120810.{operation}"), body.as_bytes())
-}
 
 /// The error as `Type: text`.
 fn error(operation: &str, body: &str) -> String {
-    match request(operation, body) {
+    match parse(operation, body) {
         Ok(request) => panic!("{body} was accepted as {request:?}"),
         Err(error) => error.to_string(),
     }
@@ -79,7 +79,7 @@ fn put_item_with_every_type_of_value() {
     assert_eq!(put.return_values, ReturnOld::AllOld);
     assert_eq!(put.return_values_on_failure, ReturnOld::None);
 
-    let answer = got(Some(put.item)).encode(&Place::default());
+    let answer = got(Some(put.item)).encode();
     assert_eq!(
         String::from_utf8(answer).unwrap(),
         r#"{"Item":{"b":{"B":"AAEC"},"bs":{"BS":["","AQ=="]},"m":{"M":{"k":{"L":[{"S":""},{"N":"0"}]}}},"n":{"N":"150"},"ns":{"NS":["1","2"]},"s":{"S":"text \"quoted\" é\n"},"ss":{"SS":["a","b"]},"t":{"BOOL":true},"z":{"NULL":true}}}"#
@@ -129,8 +129,8 @@ fn create_table_and_its_description() {
     ];
     for (rest, billing) in cases {
         assert_eq!(
-            request("CreateTable", &create(rest)),
-            Ok(Request::CreateTable(orders(billing)))
+            parse("CreateTable", create(rest)),
+            Ok(Call::CreateTable(Box::new((orders(billing), TableOptions::default()))))
         );
     }
     let table = TableDescription {
@@ -140,16 +140,18 @@ fn create_table_and_its_description() {
         expiry_attribute: None,
     };
     assert_eq!(
-        String::from_utf8(
-            Answer::CreateTable(TableReport::creating(table)).encode(&Place::default())
-        )
+        String::from_utf8(encode_changed_table(
+            &TableReport::creating(table).into(),
+            &Place::default(),
+            0
+        ))
         .unwrap(),
         r#"{"TableDescription":{"TableName":"orders","TableStatus":"CREATING","TableId":"01234567-89ab-cdef-0011-223344556677","TableArn":"arn:aws:dynamodb:local:000000000000:table/orders","CreationDateTime":1795000000.045,"AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"},{"AttributeName":"at","AttributeType":"N"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"at","KeyType":"RANGE"}],"ItemCount":0,"TableSizeBytes":0,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":5,"WriteCapacityUnits":6},"DeletionProtectionEnabled":false}}"#
     );
 }
 
 #[test]
-fn create_table_refuses_what_is_wrong_or_not_there_yet() {
+fn create_table_refuses_what_is_wrong() {
     let billing = r#""BillingMode":"PAY_PER_REQUEST""#;
     let cases = [
         (
@@ -163,14 +165,6 @@ fn create_table_refuses_what_is_wrong_or_not_there_yet() {
         (
             format!(r#"{billing},"GlobalSecondaryIndexes":[]"#),
             "One or more parameter values were invalid: List of GlobalSecondaryIndexes is empty",
-        ),
-        (
-            format!(r#"{billing},"StreamSpecification":{{"StreamEnabled":true,"StreamViewType":"KEYS_ONLY"}}"#),
-            "The parameter StreamSpecification is not supported yet",
-        ),
-        (
-            format!(r#"{billing},"OnDemandThroughput":{{"MaxReadRequestUnits":5}}"#),
-            "WarmThroughput, OnDemandThroughput or a composite index key is not supported yet",
         ),
     ];
     for (rest, expected) in cases {
@@ -594,7 +588,7 @@ fn unknown_operations_are_named() {
         "UnknownOperationException: The operation CreateGlobalTable of global tables version 2017.11.29 is not \
          supported. Use UpdateTable with ReplicaUpdates"
     );
-    let unknown = |target| parse(target, b"{}").unwrap_err();
+    let unknown = |target| parse_call(target, b"{}", Wording::Latest).unwrap_err();
     for target in ["", "PutItem", "DynamoDB_20120810.", "DynamoDB_20120810.putitem", "X.PutItem"] {
         assert_eq!(unknown(target).kind(), ErrorKind::UnknownOperation, "{target}");
     }
@@ -651,6 +645,6 @@ fn error_documents() {
     for ((status, document), expected_status, expected) in cases {
         assert_eq!((status, document.as_str()), (expected_status, expected));
     }
-    let empty = Answer::PutItem(Written::default()).encode(&Place::default());
+    let empty = Answer::PutItem(Written::default()).encode();
     assert_eq!(empty, b"{}");
 }

@@ -5,12 +5,13 @@
 
 mod statements;
 
+use crate::dialogue::parse;
 use proptest::prelude::*;
-use ringleader_api::{Request, parse};
+use ringleader_api::{Call, Request};
 use ringleader_item::{
     AttributeValue, BillingMode, Condition, GlobalIndex, IndexName, IndexProjection, Item,
     KeyAttribute, KeyKind, KeySchema, PackedItem, Query, Scan, Semantics, TableDefinition,
-    TableName, TransactPart, TransactWrite, Update,
+    TableName, TableOptions, TransactPart, TransactWrite, Update,
 };
 
 /// Requests that are accepted, and their operations.
@@ -193,12 +194,12 @@ fn change(update: &Update) {
 
 fn query(query: &Query) {
     judge(query.filter.as_ref());
-    let _ = query.plan(&table());
+    let _ = query.plan_page(&table(), &TableOptions::default());
 }
 
 fn scan(scan: &Scan) {
     judge(scan.filter.as_ref());
-    let _ = scan.plan(&table());
+    let _ = scan.plan_page(&table(), &TableOptions::default());
 }
 
 fn transact(transaction: &TransactWrite) {
@@ -213,13 +214,19 @@ fn transact(transaction: &TransactWrite) {
 }
 
 /// Executes as much of a request as is possible without a real table.
-fn carry_out(request: &Request) {
+fn carry_out(call: &Call) {
+    let request = match call {
+        Call::Request(request) => request,
+        Call::LegacyUpdate(update) => return change(update),
+        _ => return,
+    };
     let key = |key: &Item| drop(table().key_schema.key_of_attributes(key));
     match request {
         Request::PutItem(put) => {
             judge(put.condition.as_ref());
             let _ = table().key_schema.key_of_item(&put.item);
-            let _ = table().check_index_keys(&put.item);
+            let _ =
+                table().check_written_index_keys(&TableOptions::default(), &put.item, &|_| true);
         }
         Request::UpdateItem(update) => change(update),
         Request::DeleteItem(delete) => {
@@ -238,7 +245,7 @@ fn carry_out(request: &Request) {
 }
 
 fn ask(operation: &str, body: &[u8]) {
-    match parse(&format!("DynamoDB_20120810.{operation}"), body) {
+    match parse(operation, body) {
         Ok(request) => carry_out(&request),
         Err(error) => assert!((400..500).contains(&error.status()), "{error}"),
     }
@@ -247,7 +254,7 @@ fn ask(operation: &str, body: &[u8]) {
 #[test]
 fn the_requests_to_start_from_are_accepted() {
     for (operation, body) in ACCEPTED {
-        let request = parse(&format!("DynamoDB_20120810.{operation}"), body.as_bytes());
+        let request = parse(operation, body.as_bytes());
         carry_out(&request.unwrap_or_else(|error| panic!("{body}: {error}")));
     }
 }

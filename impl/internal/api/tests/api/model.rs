@@ -1,7 +1,8 @@
 //! Tests that every constraint of the service model is enforced with `DynamoDB`'s message. For each
 //! constraint, `model/violations.py` generates a request that violates it.
 
-use ringleader_api::{ErrorKind, parse};
+use crate::dialogue::parse;
+use ringleader_api::ErrorKind;
 
 /// Expands the repetitions in a body. `<<N*TEXT>>` becomes N copies of TEXT, with each `#` replaced
 /// by the number of the copy.
@@ -61,8 +62,7 @@ fn every_constraint_of_the_model_is_enforced() {
     for line in include_str!("model/violations.tsv").lines().filter(|line| !line.starts_with('#')) {
         let parts: Vec<&str> = line.split('\t').collect();
         let [operation, body, rule] = parts[..] else { panic!("{line} has not three parts") };
-        let target = format!("DynamoDB_20120810.{operation}");
-        let answer = parse(&target, expanded(body).as_bytes());
+        let answer = parse(operation, expanded(body));
         if rule == "-" {
             let message = answer.err().map(|error| error.message().to_owned()).unwrap_or_default();
             assert!(!message.contains(" detected: "), "{operation} {body}: {message}");

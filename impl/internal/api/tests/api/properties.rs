@@ -1,9 +1,10 @@
 //! Property tests of the translation: no body causes a panic, every condition is parsed with the
 //! right meaning, and items survive a round trip through JSON.
 
+use crate::dialogue::{parse, request};
 use proptest::prelude::*;
 use ringleader_api::answer::encode_stored;
-use ringleader_api::{Answer, Place, Request, parse};
+use ringleader_api::{Answer, Request};
 use ringleader_item::{AttributeValue, Item, Number, PackedItem};
 
 const OPERATIONS: [&str; 5] = ["CreateTable", "DescribeTable", "PutItem", "GetItem", "DeleteItem"];
@@ -70,7 +71,7 @@ fn flat_expression() -> impl Strategy<Value = (String, bool)> {
 fn holds(condition: &str) -> bool {
     let condition = serde_json::Value::from(condition);
     let body = format!(r#"{{"TableName":"abc","Item":{{}},"ConditionExpression":{condition}}}"#);
-    match parse("DynamoDB_20120810.PutItem", body.as_bytes()) {
+    match request("PutItem", &body) {
         Ok(Request::PutItem(put)) => {
             put.condition.expect("given").holds(Some(&Item::from([("a", 1_u64.into())])))
         }
@@ -86,11 +87,11 @@ proptest! {
         let item = Item::from(attributes);
         let packed = PackedItem::pack(&item);
         let stored = encode_stored(Some(packed.as_bytes()));
-        let answer = Answer::GetItem { item: Some(packed), consumed: None }.encode(&Place::default());
+        let answer = Answer::GetItem { item: Some(packed), consumed: None }.encode();
         prop_assert_eq!(stored.as_ref(), Some(&answer));
         let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap();
         let body = serde_json::json!({"TableName": "abc", "Item": answer["Item"]}).to_string();
-        let Ok(Request::PutItem(put)) = parse("DynamoDB_20120810.PutItem", body.as_bytes()) else {
+        let Ok(Request::PutItem(put)) = request("PutItem", &body) else {
             panic!("{body} was refused");
         };
         prop_assert_eq!(put.item.unpack(), item);
@@ -133,12 +134,12 @@ proptest! {
             "TableName": "abc", "Item": {}, "ConditionExpression": words.join(" "),
             "ExpressionAttributeNames": {"#n": "x"}, "ExpressionAttributeValues": {":v": {"S": "x"}},
         });
-        let _ = parse("DynamoDB_20120810.PutItem", body.to_string().as_bytes());
+        let _ = parse("PutItem", body.to_string().as_bytes());
     }
 
     #[test]
     fn no_body_panics(operation in prop::sample::select(&OPERATIONS[..]), body in any::<Vec<u8>>()) {
-        let _ = parse(&format!("DynamoDB_20120810.{operation}"), &body);
+        let _ = parse(operation, &body);
     }
 
     /// Any JSON under any member name gets a response, and never causes a panic.
@@ -162,6 +163,6 @@ proptest! {
         let members: Vec<String> =
             members.into_iter().map(|(name, json)| format!("\"{name}\":{json}")).collect();
         let body = format!("{{{}}}", members.join(","));
-        let _ = parse(&format!("DynamoDB_20120810.{operation}"), body.as_bytes());
+        let _ = parse(operation, body.as_bytes());
     }
 }

@@ -1,7 +1,8 @@
 //! Tests the parsing of requests on tables, and the encoding of their responses.
 
-use crate::dialogue::{body, index, name, read, refused, request};
-use ringleader_api::{Answer, Request};
+use crate::dialogue::{body, index, name, parse, read, refused, request};
+use ringleader_api::answer::{encode_changed_table, encode_table};
+use ringleader_api::{Answer, Call, Place, Request};
 use ringleader_item::{
     BillingMode, Extent, IndexName, IndexProjection, IndexUpdate, TableClass, TableDescription,
     TableId, TableReport, TableStatus, Throughput,
@@ -22,7 +23,8 @@ const CREATE: &str = r#"{"TableName":"orders","BillingMode":"PAY_PER_REQUEST",
 
 #[test]
 fn tables_with_indexes_and_options() {
-    let table = read!(CreateTable, CREATE);
+    let Ok(Call::CreateTable(created)) = parse("CreateTable", CREATE) else { panic!("refused") };
+    let (table, place) = (created.0, Place::default());
     assert_eq!(
         table.index_names().map(IndexName::as_str).collect::<Vec<_>>(),
         ["by-day", "of-day"]
@@ -37,7 +39,8 @@ fn tables_with_indexes_and_options() {
         expiry_attribute: None,
     };
     // An index that is created with its table is `CREATING` like the table, and has no backfill.
-    let created = body(&Answer::CreateTable(TableReport::creating(description)));
+    let created = encode_changed_table(&TableReport::creating(description).into(), &place, 0);
+    let created = String::from_utf8(created).unwrap();
     assert!(created.contains(r#""TableName":"orders","TableStatus":"CREATING""#), "{created}");
     assert!(created.contains(r#""IndexStatus":"CREATING","ProvisionedThroughput""#), "{created}");
     let report = TableReport {
@@ -52,7 +55,7 @@ fn tables_with_indexes_and_options() {
         })
     };
     assert_eq!(
-        body(&Answer::DescribeTable(report)),
+        String::from_utf8(encode_table(&report.into(), &place, 0)).unwrap(),
         r#"{"Table":{"TableName":"orders","TableStatus":"UPDATING","TableId":"00000000-0000-0000-0000-000000000001","TableArn":"arn:aws:dynamodb:local:000000000000:table/orders","CreationDateTime":2.000,"AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"},{"AttributeName":"at","AttributeType":"N"},{"AttributeName":"day","AttributeType":"B"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"at","KeyType":"RANGE"}],"ItemCount":3,"TableSizeBytes":300,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"WarmThroughput":{"ReadUnitsPerSecond":12000,"WriteUnitsPerSecond":4000,"Status":"ACTIVE"},"BillingModeSummary":{"BillingMode":"PAY_PER_REQUEST","LastUpdateToPayPerRequestDateTime":2.000},"LocalSecondaryIndexes":[{"IndexName":"by-day","KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"day","KeyType":"RANGE"}],"Projection":{"ProjectionType":"KEYS_ONLY"},"IndexSizeBytes":0,"ItemCount":0,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/by-day"}],"GlobalSecondaryIndexes":[{"IndexName":"of-day","KeySchema":[{"AttributeName":"day","KeyType":"HASH"}],"Projection":{"ProjectionType":"INCLUDE","NonKeyAttributes":["x"]},"IndexStatus":"CREATING","Backfilling":true,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"IndexSizeBytes":9,"ItemCount":1,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/of-day"}],"TableClassSummary":{"TableClass":"STANDARD_INFREQUENT_ACCESS"},"DeletionProtectionEnabled":true}}"#
     );
 }
@@ -104,16 +107,19 @@ fn wrong_tables_are_refused() {
 #[test]
 fn changes_of_tables() {
     let change = |rest: &str| format!(r#"{{"TableName":"orders"{rest}}}"#);
+    let update = |body: &str| match parse("UpdateTable", body) {
+        Ok(Call::UpdateTable(change)) => change.update,
+        other => panic!("{body} gave {other:?}"),
+    };
     let throughput = r#","ProvisionedThroughput":{"ReadCapacityUnits":3,"WriteCapacityUnits":4}"#;
-    let request =
-        read!(UpdateTable, &change(&format!(r#","DeletionProtectionEnabled":false{throughput}"#)));
+    let request = update(&change(&format!(r#","DeletionProtectionEnabled":false{throughput}"#)));
     assert_eq!(request.billing, Some(BillingMode::Provisioned { read_units: 3, write_units: 4 }));
     assert_eq!(request.deletion_protection, Some(false));
     let indexes = r#","AttributeDefinitions":[{"AttributeName":"g","AttributeType":"S"}],
         "GlobalSecondaryIndexUpdates":[{"Create":{"IndexName":"new","Projection":{"ProjectionType":"ALL"},
             "KeySchema":[{"AttributeName":"g","KeyType":"HASH"}]}},{"Delete":{"IndexName":"old"}},
             {"Update":{"IndexName":"same","ProvisionedThroughput":{"ReadCapacityUnits":1,"WriteCapacityUnits":2}}}]"#;
-    let request = read!(UpdateTable, &change(indexes));
+    let request = update(&change(indexes));
     let [
         IndexUpdate::Create(new),
         IndexUpdate::Delete(old),

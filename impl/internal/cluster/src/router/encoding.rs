@@ -224,16 +224,19 @@ mod tests {
         let entry = |encoder: Encoder, change: &TableChange| {
             encoder.checked_command(Operation::UpdateTable(Box::new(change.clone())))
         };
-        let old = bytes(&ringleader_table::Command::UpdateTable(update)).unwrap();
+        let old = bytes(&ringleader_table::wire::v1::Command::UpdateTable(update)).unwrap();
         assert_eq!(entry(LEVEL_1, &change).unwrap().as_bytes(), old);
         change.capacity.warm.read = Some(20_000);
         assert_eq!(entry(LEVEL_1, &change).unwrap_err(), needs_upgrade());
         assert_eq!(
             entry(LEVEL_2, &change).unwrap().as_bytes()[0],
-            ringleader_group_state::VERSION_2_TAG
+            ringleader_group_state::codec::VERSION_2_TAG
         );
         let described = LEVEL_1.read(&Read::Table(songs())).unwrap();
-        assert_eq!(described.as_bytes(), bytes(&ringleader_table::Read::Table(songs())).unwrap());
+        assert_eq!(
+            described.as_bytes(),
+            bytes(&ringleader_table::wire::v1::Read::Table(songs())).unwrap()
+        );
     }
 
     #[test]

@@ -18,7 +18,7 @@ use ringleader_system::limits::BATCH_PART_BYTES_MAX;
 use ringleader_system::task::concurrently;
 use ringleader_system::workers;
 use ringleader_system::{Limit, limit};
-use ringleader_table::check_batch_with;
+use ringleader_table::check_batch;
 use ringleader_table::request::{self, Found, Operation, Read};
 use std::collections::BTreeMap;
 
@@ -213,7 +213,7 @@ impl Service {
         let schemas = concurrently(reading.collect()).await.into_iter();
         let schemas = schemas.collect::<Result<BTreeMap<_, _>, _>>()?;
         let checking = workers::run(bytes, move || {
-            check_batch_with(&whole, |name| {
+            check_batch(&whole, |name| {
                 let schema = schemas.get(name).map(|it| (&it.description, &it.options));
                 schema.ok_or_else(|| Refusal::TableNotFound(name.clone()))
             })

@@ -1,6 +1,8 @@
 //! The planner's policies, on small clusters.
 
 use crate::cluster::{Cluster, Costs, HEAL_AFTER, SECOND, TABLE};
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_core::ids::ReplicaId;
 use ringleader_protocols::control::{NodeState, Refusal, Task};
 use ringleader_protocols::host::{GroupId, NodeId};
@@ -115,11 +117,8 @@ fn a_long_copy_does_not_delay_the_log_replica() {
 #[test]
 fn healing_ends_whatever_the_order_of_deaths_and_returns() {
     for seed in 0..60_u64 {
-        let mut state = seed;
-        let mut below = |bound: u64| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 33) % bound
-        };
+        let mut random = SplitMix64::seed_from_u64(seed);
+        let mut below = |bound: u64| random.next_u64() % bound;
         let nodes = 5 + below(2);
         let mut cluster = settled(&[100; 6][..usize::try_from(nodes).unwrap()], 4);
         for _ in 0..12 {

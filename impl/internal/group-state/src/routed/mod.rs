@@ -28,9 +28,6 @@ pub use read::read_in_two_rounds;
 pub use recovery::{Watch, recover};
 pub use write::Ended;
 
-#[doc(hidden)]
-pub use crate::compat::Router;
-
 use routing::Routing;
 
 /// A failure of routed work, other than a refusal by a group.

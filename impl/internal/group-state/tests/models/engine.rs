@@ -3,7 +3,7 @@
 use ringleader_storage::engine::{
     Change, Engine, MemoryEngine, MemoryError, MemorySnapshot, StageError,
 };
-use ringleader_table::tables::Records;
+use ringleader_table::Records;
 use std::ops::Bound;
 
 type Range<'r> = (Bound<&'r [u8]>, Bound<&'r [u8]>);

@@ -9,9 +9,9 @@
 use crate::engine::Forking;
 use crate::schema;
 use ringleader_protocols::host::GroupId;
+use ringleader_table::Records;
 use ringleader_table::Tables;
 use ringleader_table::request::{Answer, Command, Found, Read};
-use ringleader_table::tables::Records;
 use rustc_hash::FxHashMap;
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use super::{KeyRange, KeyTest, Query, ReadError, Scan, Segment, Select, StoreRange};
 use crate::{
-    Condition, IndexName, IndexProjection, Item, KeyLayout, Refusal, Rejection, Source, SourceKind,
-    TableDefinition, TableOptions,
+    Condition, IndexName, IndexProjection, Item, KeyLayout, Rejection, SourceKind, TableDefinition,
+    TableOptions,
 };
 use core::ops::Bound;
 
@@ -18,34 +18,6 @@ pub struct PagePlan<'d> {
     /// Whether an index entry does not suffice and the item must be read from the table. Only for
     /// local indexes.
     pub fetch: bool,
-}
-
-/// A [`PagePlan`] for a table without [`TableOptions`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadPlan<'d> {
-    /// The table or index to read.
-    pub source: Source<'d>,
-    /// The range of table keys or index entries to read, narrowed by the start key.
-    pub range: StoreRange,
-    /// Whether an index entry does not suffice and the item must be read from the table. Only for
-    /// local indexes.
-    pub fetch: bool,
-}
-
-impl<'d> ReadPlan<'d> {
-    fn new(table: &'d TableDefinition, index: Option<&IndexName>, plan: PagePlan<'_>) -> Self {
-        let source = table.source(index).expect("the plan found the index");
-        Self { source, range: plan.range, fetch: plan.fetch }
-    }
-}
-
-/// Converts a planning failure to the closest [`ReadError`].
-pub(super) fn read_error(rejection: Rejection) -> ReadError {
-    if let Rejection::Refused(Refusal::Read(error)) = rejection {
-        error
-    } else {
-        ReadError::KeyConditionNotSupported
-    }
 }
 
 impl Query {
@@ -64,16 +36,6 @@ impl Query {
         };
         let tests = &self.condition.tests;
         self.index.is_none() && tests.len() == key.len() && tests.iter().all(is_last)
-    }
-
-    /// Plans the query for a table that has no options.
-    ///
-    /// # Errors
-    /// When the query does not fit the table.
-    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
-        let options = TableOptions::default();
-        let plan = self.plan_page(table, &options).map_err(read_error)?;
-        Ok(ReadPlan::new(table, self.index.as_ref(), plan))
     }
 
     /// Validates the query against the table, and returns the range to read.
@@ -114,16 +76,6 @@ impl Query {
 }
 
 impl Scan {
-    /// Plans the scan for a table that has no options.
-    ///
-    /// # Errors
-    /// When the scan does not fit the table.
-    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
-        let options = TableOptions::default();
-        let plan = self.plan_page(table, &options)?;
-        Ok(ReadPlan::new(table, self.index.as_ref(), plan))
-    }
-
     /// Validates the scan against the table, and returns the range to read.
     ///
     /// # Errors

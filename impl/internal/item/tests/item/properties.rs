@@ -159,8 +159,11 @@ proptest! {
 #[test]
 fn the_token_is_the_md5_of_the_partition_key() {
     let key = Item::from([("p", "user-123".into())]);
-    let token = schema(KeyKind::S, None).key_of_attributes(&key).unwrap().token();
-    assert_eq!(u128::from_be_bytes(token.0), 0xbc17_c97c_3d89_7d43_b7e0_7ca0_266e_afa8);
+    let key = schema(KeyKind::S, None).key_of_attributes(&key).unwrap();
+    assert_eq!(
+        u128::from_be_bytes(*key.as_bytes().first_chunk().unwrap()),
+        0xbc17_c97c_3d89_7d43_b7e0_7ca0_266e_afa8
+    );
 }
 
 #[test]

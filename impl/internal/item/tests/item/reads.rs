@@ -7,8 +7,8 @@ use ringleader_item::read::StoreRange;
 use ringleader_item::{
     AttributeValue, BillingMode, Comparator, Condition, GlobalIndex, IndexName, IndexProjection,
     Item, KeyAttribute, KeyCondition, KeyKind, KeySchema, KeyTest, LocalIndex, Operand, PackedItem,
-    Path, Predicate, Projection, Query, ReadError, Scan, Segment, Select, SourceKind, Step,
-    TableDefinition, TableName,
+    Path, Predicate, Projection, Query, ReadError, Refusal, Rejection, Scan, Segment, Select,
+    SourceKind, Step, TableDefinition, TableName, TableOptions,
 };
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -171,7 +171,8 @@ fn what_does_not_fit_the_table_is_refused_in_the_words_of_the_api() {
         ),
     ];
     for (query, expected) in cases {
-        let error = query.plan(&table()).map(|_| ()).unwrap_err();
+        let error = query.plan_page(&table(), &TableOptions::default()).map(|_| ()).unwrap_err();
+        let Rejection::Refused(Refusal::Read(error)) = error else { panic!("{error:?}") };
         assert_eq!(error.to_string(), expected, "{query:?}");
     }
 }
@@ -181,7 +182,9 @@ fn an_index_tells_what_it_holds_and_a_local_one_fetches_the_rest() {
     let local = |select| {
         let condition = keys([("p", KeyTest::Equal(bytes(b"x")))]);
         let query = Query { select, consistent_read: true, ..query(Some("local"), condition) };
-        query.plan(&table()).map(|plan| (plan.source.kind, plan.fetch))
+        query
+            .plan_page(&table(), &TableOptions::default())
+            .map(|plan| (plan.layout.kind(), plan.fetch))
     };
     assert_eq!(local(Select::AllProjected), Ok((SourceKind::Local, false)));
     assert_eq!(local(Select::Count), Ok((SourceKind::Local, false)));
@@ -189,12 +192,13 @@ fn an_index_tells_what_it_holds_and_a_local_one_fetches_the_rest() {
     assert_eq!(local(parts(&["p", "s", "l"])), Ok((SourceKind::Local, false)));
     assert_eq!(local(parts(&["p", "x"])), Ok((SourceKind::Local, true)));
 
-    let table = table();
-    let entry = |name: &str, item: &Item| {
-        table.source(Some(&index(name))).unwrap().entry(item, &table.key_schema)
+    let (table, options) = (table(), TableOptions::default());
+    let names = |name: &str, item: &Item| {
+        let layout = table.layout(&options, Some(&index(name))).unwrap();
+        layout.place(item, &table.key_schema.key_of_item(&PackedItem::pack(item)).unwrap())?;
+        let held = item.iter().filter(|(name, _)| layout.holds(name));
+        Some(held.map(|(name, _)| name.to_owned()).collect())
     };
-    let names =
-        |item: Option<Item>| item.map(|item| item.iter().map(|(n, _)| n.to_owned()).collect());
     let full = Item::from([
         ("p", bytes(b"p")),
         ("s", bytes(b"s")),
@@ -204,15 +208,11 @@ fn an_index_tells_what_it_holds_and_a_local_one_fetches_the_rest() {
         ("y", true.into()),
     ]);
     let these = |names: &[&str]| Some(names.iter().map(|&n| n.to_owned()).collect::<Vec<_>>());
-    assert_eq!(names(entry("local", &full)), these(&["l", "p", "s"]));
-    assert_eq!(names(entry("global", &full)), these(&["g", "p", "s", "x"]));
-    assert_eq!(
-        names(entry("whole", &full)),
-        None::<Vec<String>>,
-        "h is absent: indexes are sparse"
-    );
+    assert_eq!(names("local", &full), these(&["l", "p", "s"]));
+    assert_eq!(names("global", &full), these(&["g", "p", "s", "x"]));
+    assert_eq!(names("whole", &full), None::<Vec<String>>, "h is absent: indexes are sparse");
     let key = Item::from([("p", bytes(b"p")), ("s", bytes(b"s"))]);
-    assert_eq!(entry("local", &key), None);
+    assert_eq!(names("local", &key), None);
 }
 
 #[test]
@@ -220,7 +220,9 @@ fn an_item_must_fit_the_indexes_that_would_hold_it() {
     let table = table();
     let check = |name: &str, value| {
         let item = Item::from([("p", bytes(b"p")), ("s", bytes(b"s")), (name, value)]);
-        table.check_index_keys(&PackedItem::pack(&item)).map_err(|error| error.to_string())
+        table
+            .check_written_index_keys(&TableOptions::default(), &PackedItem::pack(&item), &|_| true)
+            .map_err(|error| error.to_string())
     };
     assert_eq!(check("g", "x".into()), Ok(()));
     assert_eq!(check("x", 5_u64.into()), Ok(()));
@@ -253,7 +255,9 @@ fn segments_divide_all_tokens() {
     }
     let plan = |segment| {
         let start = Some(Item::from([("p", bytes(b"x")), ("s", bytes(b"x"))]));
-        Scan { segment: Some(segment), start, ..scan() }.plan(&table()).map(|_| ())
+        Scan { segment: Some(segment), start, ..scan() }
+            .plan_page(&table(), &TableOptions::default())
+            .map(|_| ())
     };
     let fits: Vec<bool> = (0..4).map(|number| plan(Segment { number, total: 4 }).is_ok()).collect();
     assert_eq!(fits.iter().filter(|fits| **fits).count(), 1, "a key is in one segment");
@@ -315,11 +319,11 @@ proptest! {
         sorts in prop::collection::btree_set(
             prop::collection::vec(prop::sample::select(vec![0_u8, 1, 0xFF]), 1..4), 1..12),
     ) {
-        let table = table();
+        let (table, options) = (table(), TableOptions::default());
         for (name, partition, sort) in [(None, ("p", bytes(b"x")), "s"),
             (Some("whole"), ("g", "x".into()), "h")] {
             let condition = keys([(partition.0, KeyTest::Equal(partition.1)), (sort, test.clone())]);
-            let plan = query(name, condition).plan(&table).unwrap();
+            let plan = query(name, condition.clone()).plan_page(&table, &options).unwrap();
             let (Bound::Included(low) | Bound::Excluded(low)) = &plan.range.0 else { panic!() };
             let (Bound::Included(high) | Bound::Excluded(high)) = &plan.range.1 else { panic!() };
             prop_assert!(low <= high, "an engine may panic on a reversed range");
@@ -336,12 +340,14 @@ proptest! {
                     }
                     let item = Item::from(item);
                     let packed = PackedItem::pack(&item);
-                    let place = plan.source.place(&packed, &table.key_schema).unwrap();
+                    let key = table.key_schema.key_of_item(&packed).unwrap();
+                    let place = plan.layout.place(&item, &key).unwrap();
                     let expected = neighbour == b"x" && passes(&test, sort, &item);
                     prop_assert_eq!(within(&plan.range, &place), expected, "{:?}", item);
-                    let position = plan.source.position(&packed, &table.key_schema);
-                    let found = plan.source.start(&position, &table.key_schema);
-                    prop_assert_eq!(found.as_ref(), Ok(&place));
+                    let start = Some(plan.layout.position(&packed));
+                    let next = Query { start, ..query(name, condition.clone()) };
+                    let found = next.plan_page(&table, &options).ok().map(|it| it.range.0);
+                    prop_assert_eq!(found, expected.then(|| Bound::Excluded(place.clone())));
                     if neighbour == b"x" {
                         prop_assert!(last.is_none_or(|last| last < place));
                         last = Some(place);

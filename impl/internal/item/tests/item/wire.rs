@@ -6,8 +6,8 @@ use ringleader_item::{
     Action, AttributeValue, BillingMode, Comparator, Condition, Item, KeyAttribute, KeyCondition,
     KeyKind, KeySchema, KeyTest, Operand, PackedItem, Path, PathElement, Predicate, Projection,
     Put, Query, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, Scan, Segment, Select,
-    Step, TableDefinition, TableName, TransactPart, TransactWrite, Update, UpdateProgram,
-    ValueStep,
+    Step, TableDefinition, TableName, TableOptions, TransactPart, TransactWrite, Update,
+    UpdateProgram, ValueStep,
 };
 use serde::{Deserialize, Serialize};
 
@@ -126,11 +126,11 @@ fn carry_out(sample: &Sample) {
         }
         Sample::Query(query) => {
             judge(&query.filter);
-            let _ = query.plan(&table());
+            let _ = query.plan_page(&table(), &TableOptions::default());
         }
         Sample::Scan(scan) => {
             judge(&scan.filter);
-            let _ = scan.plan(&table());
+            let _ = scan.plan_page(&table(), &TableOptions::default());
         }
         Sample::Transaction(transaction) => {
             for part in &transaction.parts {
@@ -140,7 +140,11 @@ fn carry_out(sample: &Sample) {
             }
         }
         Sample::Table(table) => {
-            let _ = table.check_index_keys(&PackedItem::pack(&stored));
+            let _ = table.check_written_index_keys(
+                &TableOptions::default(),
+                &PackedItem::pack(&stored),
+                &|_| true,
+            );
         }
     }
 }

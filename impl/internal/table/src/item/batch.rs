@@ -54,7 +54,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         request: &BatchWrite,
     ) -> Result<Answer, Stop<E::Error>> {
-        check_batch_with(request, |name| self.find(name).map(|it| (&it.description, &it.options)))?;
+        check_batch(request, |name| self.find(name).map(|it| (&it.description, &it.options)))?;
         let mut sums = Sums::default();
         for (name, writes) in &request.tables {
             for write in writes {
@@ -82,7 +82,7 @@ impl<E: Engine> Tables<E> {
 ///
 /// # Errors
 /// With the first problem that is found.
-pub fn check_batch_with<'t, D: Borrow<TableDescription>>(
+pub fn check_batch<'t, D: Borrow<TableDescription>>(
     batch: &BatchWrite,
     find: impl Fn(&TableName) -> Result<(D, &'t TableOptions), Refusal>,
 ) -> Result<(), Refusal> {

@@ -62,7 +62,7 @@ const CLUSTER: u8 = 0xfe;
 
 /// The engine key of a table's record.
 #[must_use]
-pub fn table_key(name: &TableName) -> Vec<u8> {
+pub(crate) fn table_key(name: &TableName) -> Vec<u8> {
     [&[CATALOG], name.as_str().as_bytes()].concat()
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn items(table: TableId) -> Vec<u8> {
 
 /// The engine key of an item.
 #[must_use]
-pub fn item(table: TableId, key: &Key) -> Vec<u8> {
+pub(crate) fn item(table: TableId, key: &Key) -> Vec<u8> {
     item_at(table, key.as_bytes())
 }
 

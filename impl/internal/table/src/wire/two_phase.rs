@@ -1,13 +1,12 @@
 //! Version 3 of the reads that concern locks.
 
-use super::{v1, v2, v3};
-use crate::request;
-use crate::request::two_phase::{Found, Location};
+use super::v1;
+use crate::request::two_phase::Location;
 use ringleader_item::TransactGet;
 use ringleader_protocols::transaction::TransactionId;
 use serde::{Deserialize, Serialize};
 
-/// The wire form of the [`request::Read`] variants with the same names. Add new variants at the
+/// The wire form of the [`Read`](crate::request::Read) variants with the same names. Add new variants at the
 /// end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -24,16 +23,4 @@ pub enum Read {
     Check(TransactGet, u64),
     /// To the owner of a transaction's primary: look for its commit record.
     Outcome(TransactionId, Location),
-}
-
-/// [`request::Read::again`] for the types of version 3.
-#[must_use]
-pub fn read_again(read: &v3::Read, found: &v3::Found) -> Option<Box<v3::Read>> {
-    // Return early for any other result, which is final and may be too large to copy.
-    let (v3::Found::TwoPhase(Found::Holders(_)) | v3::Found::Base(v2::Found::Rejected(_))) = found
-    else {
-        return None;
-    };
-    let next = request::Read::from(read.clone()).again(&found.clone().into())?;
-    Some(Box::new((*next).into()))
 }

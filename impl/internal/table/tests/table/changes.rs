@@ -4,6 +4,7 @@ mod groups;
 mod two_phase;
 
 use crate::shop::{self, delete, key, number, order, put};
+use crate::versioned::Versioned;
 use groups::{Groups, HOME, TABLE, source, with_shop};
 use proptest::prelude::*;
 use ringleader_item::stream::RETENTION_MS;
@@ -13,7 +14,9 @@ use ringleader_item::{
 };
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_table::changes::{Found, Operation, Read};
-use ringleader_table::{Command, partition, v2, v3};
+use ringleader_table::partition;
+use ringleader_table::wire::v1::Command;
+use ringleader_table::wire::{v2, v3};
 use std::collections::BTreeMap;
 
 const BOTH: Option<StreamView> = Some(StreamView::NewAndOldImages);

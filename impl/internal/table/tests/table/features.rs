@@ -5,6 +5,7 @@ mod bounds;
 mod version_2;
 
 use crate::shop::{self, *};
+use crate::versioned::Versioned;
 use ringleader_item::limits::PAGE_SIZE_MAX;
 use ringleader_item::{
     Action, AttributeValue, BillingMode, CancellationReason, ConditionCheck, Get, IndexName,
@@ -14,7 +15,8 @@ use ringleader_item::{
     TransactWrite, Units, UntagTable, Update, UpdateProgram, UpdateTable, UpdateTimeToLive,
 };
 use ringleader_storage::engine::MemoryEngine;
-use ringleader_table::{Answer, Command, Found, Read, Tables};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
 use std::collections::BTreeMap;
 
 fn texts(items: &[Item], attribute: &str) -> Vec<String> {
@@ -80,7 +82,7 @@ fn a_local_index_tells_more_than_it_holds_and_a_global_one_does_not() {
     assert_eq!(query_all(&tables, local.clone()), [Item::from(held)]);
     local.select = Select::AllAttributes;
     local.capacity = ReturnCapacity::Indexes;
-    let read = tables.read(&Read::Query(local.clone())).unwrap();
+    let read = tables.read_v1(&Read::Query(local.clone())).unwrap();
     let Found::Page { page: told, consumed } = read else { panic!("no page") };
     assert_eq!(items(&told), [all]);
     let consumed = consumed.unwrap();
@@ -235,13 +237,15 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
         let gets = numbers.iter().map(|number| get(*number)).collect();
         Read::Moment(TransactGet { gets, capacity: ReturnCapacity::Total })
     };
-    let Found::Moment { items, consumed } = tables.read(&gets(&[2, 9])).unwrap() else { panic!() };
+    let Found::Moment { items, consumed } = tables.read_v1(&gets(&[2, 9])).unwrap() else {
+        panic!()
+    };
     assert_eq!(items, [Some(PackedItem::pack(&key("ann", 2))), None]);
     assert_eq!(consumed[0].total(), Units::halves(8), "two units an item in a transaction");
     let twice = vec![put_part(&key("ann", 5)), check(5, ReturnOld::None)];
     let duplicate = Answer::Refused(Refusal::DuplicateParts);
     assert_eq!(run(&mut tables, &transaction(twice, None, 0, 0)), duplicate);
-    assert_eq!(tables.read(&gets(&[2, 2])).unwrap(), Found::Refused(Refusal::DuplicateParts));
+    assert_eq!(tables.read_v1(&gets(&[2, 2])).unwrap(), Found::Refused(Refusal::DuplicateParts));
 }
 
 #[test]
@@ -286,7 +290,8 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
 
     // A leader sees that an item is due, but the item's expiry is extended before the leader's
     // command is applied.
-    let Found::Upkeep(Some(due)) = tables.read(&Read::Upkeep { now_unix_s: 100 }).unwrap() else {
+    let Found::Upkeep(Some(due)) = tables.read_v1(&Read::Upkeep { now_unix_s: 100 }).unwrap()
+    else {
         panic!("nothing is due")
     };
     put_all(&mut tables, &[until(1, 300)]);
@@ -308,7 +313,7 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
 }
 
 fn report(tables: &Tables<MemoryEngine>) -> Result<TableReport, Refusal> {
-    match tables.read(&Read::Table(name("orders"))).unwrap() {
+    match tables.read_v1(&Read::Table(name("orders"))).unwrap() {
         Found::Table(report) => Ok(*report),
         Found::Refused(refusal) => Err(refusal),
         other => panic!("{other:?}"),
@@ -487,7 +492,7 @@ fn tables_are_listed_changed_and_labelled() {
     }
     let list = |start: Option<&str>, limit| {
         let list = ListTables { start: start.map(name), limit };
-        let Found::Tables { names, last } = tables.read(&Read::Tables(list)).unwrap() else {
+        let Found::Tables { names, last } = tables.read_v1(&Read::Tables(list)).unwrap() else {
             panic!("no list")
         };
         let names: Vec<_> = names.iter().map(|name| name.as_str().to_owned()).collect();

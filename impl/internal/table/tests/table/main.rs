@@ -9,3 +9,4 @@ mod partitions;
 mod shop;
 mod stories;
 mod twin;
+mod versioned;

@@ -7,6 +7,7 @@ mod rules;
 mod sampling;
 
 use crate::shop::*;
+use crate::versioned::Versioned;
 use groups::{Groups, HOME, orders, token};
 use proptest::prelude::*;
 use ringleader_item::{
@@ -15,7 +16,9 @@ use ringleader_item::{
 };
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_storage::engine::MemoryEngine;
-use ringleader_table::{Command, Found, Read, Tables, v2, v3};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1::{Command, Found, Read};
+use ringleader_table::wire::{v2, v3};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -150,7 +153,7 @@ impl Twins {
             loop {
                 let (page, consumed) = self.split.scan(&scan);
                 let start = page.last.clone();
-                let expected = self.whole.read(&Read::Scan(scan.clone())).unwrap();
+                let expected = self.whole.read_v1(&Read::Scan(scan.clone())).unwrap();
                 assert_eq!(Found::Page { page, consumed }, expected);
                 scan.start = start;
                 if scan.start.is_none() {

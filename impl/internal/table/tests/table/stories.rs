@@ -2,6 +2,7 @@
 #![allow(clippy::unnecessary_wraps, reason = "commands take a condition or none")]
 #![allow(clippy::needless_pass_by_value, reason = "expected values read better written in place")]
 
+use crate::versioned::Versioned;
 use proptest::prelude::*;
 use ringleader_core::ids::LogIndex;
 use ringleader_item::{
@@ -10,8 +11,10 @@ use ringleader_item::{
     TableDefinition, TableDescription, TableId, TableName,
 };
 use ringleader_storage::disk::{DirectoryDisk, Disk};
-use ringleader_storage::engine::{Engine, MemoryEngine, TreeEngine, TreeOptions};
-use ringleader_table::{Answer, Command, Found, Read, Tables, Written};
+use ringleader_storage::engine::{Engine, MemoryEngine};
+use ringleader_storage::store::{Store, StoreOptions, View};
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::{Tables, Written};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -79,13 +82,13 @@ fn delete(id: &str, condition: Option<Condition>) -> Command {
 /// A replica that has created the table `orders` at index 1.
 fn replica() -> Tables<MemoryEngine> {
     let mut tables = Tables::open(MemoryEngine::new()).unwrap();
-    let answer = tables.apply(LogIndex(1), &Command::CreateTable(table("orders", 7))).unwrap();
+    let answer = tables.apply_v1(LogIndex(1), &Command::CreateTable(table("orders", 7))).unwrap();
     assert_eq!(answer, Answer::Created(table("orders", 7)));
     tables
 }
 
 fn run(tables: &mut Tables<MemoryEngine>, command: &Command) -> Answer {
-    tables.apply(tables.applied().next(), command).unwrap()
+    tables.apply_v1(tables.applied().next(), command).unwrap()
 }
 
 fn get<E: Engine>(tables: &Tables<E>, table: &str, id: &str) -> Result<Option<Item>, Refusal> {
@@ -96,7 +99,7 @@ fn get<E: Engine>(tables: &Tables<E>, table: &str, id: &str) -> Result<Option<It
         projection: None,
         capacity: ReturnCapacity::None,
     };
-    match tables.read(&Read::Item(get)).unwrap() {
+    match tables.read_v1(&Read::Item(get)).unwrap() {
         Found::Item { item, consumed: None } => Ok(item.map(|item| item.unpack())),
         Found::Refused(refusal) => Err(refusal),
         other => panic!("{other:?}"),
@@ -104,7 +107,7 @@ fn get<E: Engine>(tables: &Tables<E>, table: &str, id: &str) -> Result<Option<It
 }
 
 fn describe<E: Engine>(tables: &Tables<E>, table: &str) -> Result<TableDescription, Refusal> {
-    match tables.read(&Read::Table(name(table))).unwrap() {
+    match tables.read_v1(&Read::Table(name(table))).unwrap() {
         Found::Table(report) => Ok(report.description),
         Found::Refused(refusal) => Err(refusal),
         other => panic!("{other:?}"),
@@ -228,8 +231,7 @@ fn a_restart_continues_from_the_checkpoint() {
     let directory = tempfile::tempdir().unwrap();
     let open = || {
         let disk: Arc<dyn Disk> = Arc::new(DirectoryDisk::open(directory.path()).unwrap());
-        let tree = TreeEngine::open_on(&disk, "tree", TreeOptions::default()).unwrap();
-        Tables::open(tree).unwrap()
+        Store::open_on(&disk, StoreOptions::new(1 << 20, 1)).unwrap()
     };
     let log = [
         Command::CreateTable(table("orders", 7)),
@@ -237,24 +239,30 @@ fn a_restart_continues_from_the_checkpoint() {
         put("b", 1, None),
         put("a", 2, equals(1)),
     ];
-    let apply = |tables: &mut Tables<TreeEngine>, index: usize| {
-        tables.apply(LogIndex(index as u64), &log[index - 1]).unwrap()
+    let apply = |tables: &mut Tables<View>, index: usize| {
+        tables.apply_v1(LogIndex(index as u64), &log[index - 1]).unwrap()
     };
-    let mut tables = open();
-    for index in 1..=3 {
-        apply(&mut tables, index);
-    }
-    assert_eq!(tables.checkpoint().unwrap(), LogIndex(3));
-    drop(tables);
+    let store = open();
+    store.blocking(|| {
+        let mut tables = Tables::open(store.view(0)).unwrap();
+        for index in 1..=3 {
+            apply(&mut tables, index);
+        }
+        assert_eq!(tables.checkpoint().unwrap(), LogIndex(3));
+    });
+    drop(store);
 
-    let mut tables = open();
-    assert_eq!(tables.applied(), LogIndex(3));
-    for index in 1..=3 {
-        assert_eq!(apply(&mut tables, index), Answer::Repeated);
-    }
-    assert_eq!(apply(&mut tables, 4), written(Some(item("a", 1))));
-    assert_eq!(stored(&tables, "a"), Some(item("a", 2)));
-    assert_eq!(describe(&tables, "orders"), Ok(table("orders", 7)));
+    let store = open();
+    store.blocking(|| {
+        let mut tables = Tables::open(store.view(0)).unwrap();
+        assert_eq!(tables.applied(), LogIndex(3));
+        for index in 1..=3 {
+            assert_eq!(apply(&mut tables, index), Answer::Repeated);
+        }
+        assert_eq!(apply(&mut tables, 4), written(Some(item("a", 1))));
+        assert_eq!(stored(&tables, "a"), Some(item("a", 2)));
+        assert_eq!(describe(&tables, "orders"), Ok(table("orders", 7)));
+    });
 }
 
 fn command() -> impl Strategy<Value = Command> {
@@ -326,14 +334,14 @@ proptest! {
         let wire = bincode::config::legacy();
         for (at, (command, repeat)) in log.iter().enumerate() {
             let index = LogIndex(at as u64 + 2);
-            let answer = first.apply(index, command).unwrap();
-            prop_assert_eq!(&answer, &twin.apply(command));
+            let answer = first.apply_v1(index, command).unwrap();
+            prop_assert_eq!(&answer, &twin.apply_v1(command));
             let bytes = bincode::serde::encode_to_vec(command, wire).unwrap();
             let (read, _) = bincode::serde::decode_from_slice::<Command, _>(&bytes, wire).unwrap();
             prop_assert_eq!(&read, command);
-            prop_assert_eq!(&second.apply(index, &read).unwrap(), &answer);
+            prop_assert_eq!(&second.apply_v1(index, &read).unwrap(), &answer);
             if *repeat {
-                prop_assert_eq!(second.apply(index, &read).unwrap(), Answer::Repeated);
+                prop_assert_eq!(second.apply_v1(index, &read).unwrap(), Answer::Repeated);
             }
         }
         prop_assert_eq!(contents(first.engine()), contents(second.engine()));

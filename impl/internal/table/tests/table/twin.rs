@@ -2,6 +2,7 @@
 //! reference model, a map of items.
 
 use crate::shop::{self, *};
+use crate::versioned::Versioned;
 use proptest::prelude::*;
 use ringleader_item::{
     Action, AttributeValue, BatchWrite, BatchedWrite, IndexProjection, IndexUpdate, Item, KeyTest,
@@ -9,7 +10,9 @@ use ringleader_item::{
     TransactPart, TransactWrite, Update, UpdateProgram, UpdateTable, UpdateTimeToLive, ValueStep,
 };
 use ringleader_storage::engine::{Change, Engine};
-use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v2;
 use std::collections::BTreeMap;
 
 /// One thing that a client does.
@@ -224,7 +227,7 @@ fn reindex(exists: bool) -> Command {
 fn check_counts(
     tables: &Tables<ringleader_storage::engine::MemoryEngine>,
 ) -> Result<(), TestCaseError> {
-    let Found::Table(report) = tables.read(&Read::Table(shop::name("orders"))).unwrap() else {
+    let Found::Table(report) = tables.read_v1(&Read::Table(shop::name("orders"))).unwrap() else {
         panic!("the table is there")
     };
     let all = contents(tables.engine());
@@ -298,8 +301,8 @@ proptest! {
                 Act::Expire(now) => {
                     let mut commands = Vec::new();
                     loop {
-                        let found = tables.read(&Read::Upkeep { now_unix_s: *now }).unwrap();
-                        let ringleader_table::Found::Upkeep(Some(next)) = found else { break };
+                        let found = tables.read_v1(&Read::Upkeep { now_unix_s: *now }).unwrap();
+                        let ringleader_table::wire::v1::Found::Upkeep(Some(next)) = found else { break };
                         run_mixed(&mut tables, &next, &paths);
                         commands.push(next);
                     }

@@ -5,17 +5,18 @@ use ringleader_node::embed::{BYTES_MAX, Error, Member};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-fn ids(member: &Member) -> Vec<u8> {
-    member.members().wait().unwrap().into_keys().collect()
+fn ids(member: &Member) -> Vec<u64> {
+    let members = member.membership().wait().unwrap();
+    members.into_iter().filter(|(_, it)| it.votes).map(|(id, _)| id).collect()
 }
 
 /// Writes until the log is trimmed beyond everything that was applied before.
 fn write_until_trimmed(member: &Member) {
     member.apply("-").wait().unwrap();
-    let applied = member.status().wait().unwrap().applied;
+    let applied = member.take_snapshot().wait().unwrap();
     until(|| {
         member.apply(vec![7; 40 << 10]).wait().unwrap();
-        member.status().wait().unwrap().trimmed > applied + 1
+        member.report().trimmed > applied + 1
     });
 }
 
@@ -59,20 +60,20 @@ fn lagging_and_new_members_catch_up_by_snapshot_and_replace_the_founders() {
     write_until_trimmed(&zero);
 
     let three = site.first_start(3);
-    one.add_member(3, site.address(3)).wait().unwrap();
-    one.add_member(3, site.address(3)).wait().unwrap();
-    assert_eq!(three.members().wait().unwrap()[&3], site.address(3));
+    one.add_voter(3, site.address(3)).wait().unwrap();
+    one.add_voter(3, site.address(3)).wait().unwrap();
+    assert_eq!(three.membership().wait().unwrap()[&3].address, site.address(3));
     catches_up(&three, &zero);
 
     // Member 2 has missed all of these changes, and does not know member 3's address.
     let two = site.restart(2);
     catches_up(&two, &three);
-    assert!(two.status().wait().unwrap().trimmed > 0);
+    until(|| two.report().trimmed > 0);
 
-    zero.remove_member(0).wait().unwrap();
+    zero.remove(0).wait().unwrap();
     drop(zero);
     for id in [1, 2, 2] {
-        three.remove_member(id).wait().unwrap();
+        three.remove(id).wait().unwrap();
     }
     drop((one, two));
     let all = three.query("all").wait().unwrap();
@@ -80,8 +81,8 @@ fn lagging_and_new_members_catch_up_by_snapshot_and_replace_the_founders() {
     let three = site.restart(3);
     assert_eq!((ids(&three), three.query("all").wait().unwrap()), (vec![3], all));
 
-    let four = first_start(site.config(4).address(3, site.address(3)));
-    three.add_member(4, site.address(4)).wait().unwrap();
+    let four = first_start(site.config(4).member_address(3, site.address(3)));
+    three.add_voter(4, site.address(4)).wait().unwrap();
     assert_eq!(ids(&four), [3, 4]);
 }
 
@@ -93,10 +94,10 @@ fn a_snapshot_may_exceed_the_longest_frame() {
     for byte in 0..2 {
         zero.apply(vec![byte; BYTES_MAX]).wait().unwrap();
     }
-    until(|| zero.status().wait().unwrap().trimmed > 0);
+    until(|| zero.report().trimmed > 0);
     let one = first_start(config(1));
-    zero.add_member(1, site.address(1)).wait().unwrap();
-    zero.remove_member(0).wait().unwrap();
+    zero.add_voter(1, site.address(1)).wait().unwrap();
+    zero.remove(0).wait().unwrap();
     drop((zero, one));
     let length = site.restart(1).query("").wait().unwrap();
     assert_eq!(length, (2 * BYTES_MAX).to_string().as_bytes());
@@ -106,18 +107,18 @@ fn a_snapshot_may_exceed_the_longest_frame() {
 fn invalid_membership_changes_are_refused_and_an_add_can_be_cancelled() {
     let site = Site::new(1);
     let member = site.first_start(0);
-    let adding = member.add_member(1, site.address(1));
-    until(|| member.status().wait().unwrap().connection_error.is_some());
-    member.remove_member(1).wait().unwrap();
+    let adding = member.add_voter(1, site.address(1));
+    until(|| member.report().connection_error.is_some());
+    member.remove(1).wait().unwrap();
     for (call, words) in [
         (adding, "has or had this id"),
-        (member.add_member(0, site.address(2)), "has or had this id"),
+        (member.add_voter(0, site.address(2)), "has or had this id"),
         (member.add_voter(1 << 63, site.address(2)), "not below 2^63"),
-        (member.add_member(2, "nowhere"), "HOST:PORT"),
+        (member.add_voter(2, "nowhere"), "HOST:PORT"),
         (member.add_learner(2, format!(" {}", site.address(2))), "has a space"),
         (member.add_voter(2, "host\n:1"), "has a space"),
-        (member.remove_member(2), "no member has"),
-        (member.remove_member(0), "no member would be left"),
+        (member.remove(2), "no member has"),
+        (member.remove(0), "no member would be left"),
     ] {
         let result = call.wait();
         assert!(matches!(&result, Err(Error::Refused(why)) if why.contains(words)), "{result:?}");

@@ -17,7 +17,7 @@ fn assert_turned_away(member: &Member) {
     report_when(member, |it| {
         it.connection_error.as_ref().is_some_and(|it| it.contains("different clusters"))
     });
-    assert_eq!(member.status().wait().unwrap().connected, [0_u8; 0]);
+    assert_eq!(member.report().connected, [0_u64; 0]);
 }
 
 #[test]

@@ -20,7 +20,6 @@ fn a_learner_follows_every_leader_until_it_is_promoted() {
     assert_refused(one.transfer_leadership(1000), "no voter");
     assert_refused(one.add_learner(1000, "elsewhere:1"), "has or had this id");
     assert_refused(one.promote(1001), "no member has");
-    assert_refused(learner.status(), "above 255");
 
     for (to, length) in [(1, b"2"), (2, b"3")] {
         zero.transfer_leadership(to).wait().unwrap();
@@ -28,7 +27,7 @@ fn a_learner_follows_every_leader_until_it_is_promoted() {
         assert_eq!(learner.query_local("").wait().unwrap(), length);
     }
     assert_eq!(learner.query_local("thread").wait().unwrap(), b"member-1000");
-    assert_eq!(one.members().wait().unwrap().len(), 3);
+    assert_eq!(one.membership().wait().unwrap().values().filter(|it| it.votes).count(), 3);
 
     // A learner does not count toward a majority, and does not need a majority for a stale read.
     drop((zero, one, learner));
@@ -68,7 +67,7 @@ fn a_dead_learner_holds_back_neither_the_log_nor_other_changes() {
     // Member 1 would normally take slot 1, but the learner already has that slot. Adding member 1
     // must work anyway, and both members must end up with the same state.
     let one = site.first_start(1);
-    zero.add_member(1, site.address(1)).wait().unwrap();
+    zero.add_voter(1, site.address(1)).wait().unwrap();
     let learner = start(config).unwrap();
     assert_eq!(learner.query_local("all").wait(), one.query_local("all").wait());
 }
@@ -166,7 +165,7 @@ fn a_mistyped_address_does_not_use_an_id_up() {
     report_when(&zero, |it| it.members.contains_key(&1));
     let one = site.first_start(1);
     zero.add_voter(1, site.address(1)).wait().unwrap();
-    assert_eq!(one.members().wait().unwrap()[&1], site.address(1));
+    assert_eq!(one.membership().wait().unwrap()[&1].address, site.address(1));
     drop(mistyped);
     assert_refused(zero.add_voter(1, site.address(2)), "has or had this id");
 }
@@ -176,7 +175,7 @@ fn a_voter_that_has_announced_its_address_can_be_added_again_with_that_address()
     let site = Site::new(1);
     let (zero, (config, address)) = (site.first_start(0), site.joining(70));
     let _joiner = first_start(config);
-    crate::embed::until(|| zero.status().wait().unwrap().connected == [70]);
+    crate::embed::until(|| zero.report().connected == [70]);
     zero.add_voter(70, site.address(1)).wait().unwrap();
     zero.add_voter(70, &address).wait().unwrap();
     assert_eq!(zero.membership().wait().unwrap()[&70].address, address);
@@ -221,7 +220,7 @@ fn replace_members(ids: impl IntoIterator<Item = u64>) {
                 let (mut config, address) = site.joining(id);
                 for (other, peer) in any(0).membership().wait().unwrap() {
                     config = if other < 64 {
-                        config.address(other.try_into().unwrap(), peer.address)
+                        config.member_address(other, peer.address)
                     } else {
                         config
                     };

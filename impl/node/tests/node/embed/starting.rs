@@ -24,7 +24,7 @@ fn only_its_own_whole_directory_starts_a_member() {
     drop(member);
 
     assert_eq!(config.init(), Err(Error::AlreadyInitialized(path.clone())));
-    let other_member = Config::new("tape", founders, 1, &path).address(1, site.address(1));
+    let other_member = Config::new("tape", founders, 1, &path).member_address(1, site.address(1));
     assert_fails(start(other_member), "belongs to member 0, not 1");
     assert_fails(start(Config::new("other", founders, 0, &path)), "another name");
     assert_fails(start(Config::new("tape", &site.addresses, 0, &path)), "other founders");
@@ -49,9 +49,9 @@ fn invalid_settings_are_named() {
     for (config, words) in [
         (Config::new("tape", [""; 0], 0, site.path(0)), "1 to 64 founders"),
         (Config::new("tape", [site.address(0)], 1, site.path(0)), "needs an address"),
-        (config().address(1, "localhost"), "HOST:PORT"),
+        (config().member_address(1, "localhost"), "HOST:PORT"),
         (config().member_address(1 << 63, site.address(1)), "not below 2^63"),
-        (config().address(1, site.address(0)), "two members have the address"),
+        (config().member_address(1, site.address(0)), "two members have the address"),
         (config().secret("short"), "fewer than 16 bytes"),
         (config().election_timeout(Duration::ZERO), "election timeout"),
         (config().snapshot_interval(0), "snapshot interval"),
@@ -69,9 +69,8 @@ fn refuses(site: &Site, right: impl Fn(Config) -> Config, wrong: Config, words: 
     let members = [0, 1].map(|id| first_start(right(site.config(id))));
     assert_eq!(members[0].apply("a").wait().unwrap(), b"1");
     let stranger = first_start(wrong);
-    let status = || stranger.status().wait().unwrap();
-    until(|| status().connection_error.is_some_and(|it| it.contains(words)));
-    assert_eq!((status().connected, status().applied), (vec![], 0));
+    until(|| stranger.report().connection_error.is_some_and(|it| it.contains(words)));
+    assert_eq!((stranger.report().connected, stranger.report().applied), (vec![], 0));
 }
 
 #[test]

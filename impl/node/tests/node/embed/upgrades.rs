@@ -147,7 +147,7 @@ fn a_member_that_has_connected_before_the_founding_never_uses_the_first_format()
     let (config, address) = site.joining(70);
     config.init().unwrap();
     let joiner = Member::start(config.version(2), Queue::default()).unwrap();
-    crate::embed::until(|| joiner.status().wait().unwrap().connected == [0]);
+    crate::embed::until(|| joiner.report().connected == [0]);
     let jobs: Vec<_> = (0..100).map(|it| it.to_string()).collect();
     let calls: Vec<_> = jobs.iter().map(|it| joiner.apply(&push(it))).collect();
     let _one = new(&site, 1);
@@ -296,7 +296,8 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
         let start = |id: u8| {
             let (path, founders) = (directory.path().join(id.to_string()), ["a:1", "b:1", "c:1"]);
             let config = Config::new("fixture", founders, id, &path).timeout(crate::embed::TIMEOUT);
-            let config = (0..).zip(&addresses).fold(config, |it, (id, at)| it.address(id, at));
+            let config =
+                (0..).zip(&addresses).fold(config, |it, (id, at)| it.member_address(id, at));
             if is_on_disk {
                 embed::Member::start_on_disk(config, Store::open(&path).unwrap()).unwrap()
             } else {
@@ -312,7 +313,8 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
             // A new member does not wait for a final id that the cluster cannot have yet.
             let (path, founders) = (directory.path().join("70"), ["a:1", "b:1", "c:1"]);
             let config = Config::joining("fixture", founders, 70, free_address(), path);
-            let config = (0..).zip(&addresses).fold(config, |it, (id, at)| it.address(id, at));
+            let config =
+                (0..).zip(&addresses).fold(config, |it, (id, at)| it.member_address(id, at));
             let joiner = crate::embed::first_start(config.timeout(crate::embed::TIMEOUT));
             joiner.apply("").wait().unwrap();
         }

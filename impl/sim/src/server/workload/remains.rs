@@ -17,7 +17,7 @@ use crate::server::history::{Access, History, Key, Level, Operation, Write};
 use crate::server::machine::Machine;
 use crate::server::settle::Pending;
 use crate::server::world::{World, sleep_ms};
-use ringleader_api::{Answer, Place, Request, native};
+use ringleader_api::{Answer, Call, Request, Wording, native};
 use ringleader_protocols::host::GroupId;
 use ringleader_table::partition::PartitionInfo;
 use ringleader_table::request::{Found, Read};
@@ -39,7 +39,8 @@ pub(in crate::server) type Held = BTreeMap<Key, Option<u64>>;
 /// not a member of its group does not count.
 fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId, Option<u64>)>> {
     let (node, body) = (machine.node()?, json!({ "TableName": table.name, "Key": table.key(key) }));
-    let Ok(Request::GetItem(get)) = native::parse_json("GetItem", body.to_string().as_bytes())
+    let Ok(Call::Request(Request::GetItem(get))) =
+        native::parse_json_call("GetItem", body.to_string().as_bytes(), Wording::Latest)
     else {
         unreachable!("the workload's keys are valid")
     };
@@ -52,7 +53,7 @@ fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId,
         }
         let found = store.blocking(|| reader.read_eventual(|it| it.tables().lookup(&read)));
         let Ok(Found::Item { item, .. }) = found? else { return None };
-        let answer = Answer::GetItem { item, consumed: None }.encode(&Place::default());
+        let answer = Answer::GetItem { item, consumed: None }.encode();
         Some((group, number_in(&serde_json::from_slice::<Value>(&answer).ok()?["Item"], "v")))
     };
     Some(node.groups().into_iter().filter_map(value_in).collect())

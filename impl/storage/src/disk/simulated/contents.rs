@@ -259,15 +259,14 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand_xoshiro::SplitMix64;
+    use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
     #[test]
     fn a_file_is_a_vector_that_shares_its_sectors() {
         let (mut file, mut twin) = (Bytes::default(), Vec::new());
-        let mut random = 1_u64;
-        let mut below = |bound: usize| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            usize::try_from(random >> 33).unwrap() % bound
-        };
+        let mut random = SplitMix64::seed_from_u64(1);
+        let mut below = |bound: usize| random.next_u32() as usize % bound;
         for _ in 0..3_000 {
             let copy = (file.clone(), twin.clone());
             if below(4) == 0 {

@@ -103,12 +103,6 @@ impl Table {
     }
 }
 
-/// Encodes a table's description as a catalog record.
-#[must_use]
-pub fn encode(table: &TableDescription) -> Vec<u8> {
-    PackedItem::pack(&record(table)).into_bytes()
-}
-
 fn record(table: &TableDescription) -> Item {
     let definition = &table.definition;
     let mut item = Item::from([
@@ -197,7 +191,7 @@ fn attribute_value(attribute: &KeyAttribute) -> AttributeValue {
 
 /// Decodes a catalog record. Returns `None` if [`encode`] did not produce it.
 #[must_use]
-pub fn decode(record: &[u8]) -> Option<TableDescription> {
+fn decode(record: &[u8]) -> Option<TableDescription> {
     let item = PackedItem::from_bytes(record.to_vec()).ok()?.unpack();
     let AttributeValue::S(name) = item.get("name")? else { return None };
     let AttributeValue::B(id) = item.get("id")? else { return None };
@@ -362,7 +356,7 @@ mod tests {
                 rich.expiry_attribute = Some("until".into());
                 rich.definition = with_options(rich.definition);
                 for table in [plain, rich] {
-                    assert_eq!(decode(&encode(&table)), Some(table));
+                    assert_eq!(decode(PackedItem::pack(&record(&table)).as_bytes()), Some(table));
                 }
             }
         }

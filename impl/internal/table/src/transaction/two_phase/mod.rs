@@ -13,8 +13,6 @@ mod tokens;
 
 pub use crate::request::two_phase::*;
 pub use crate::wire::two_phase::Read;
-#[doc(hidden)]
-pub use crate::wire::two_phase::read_again;
 
 use super::write::{check_keys, check_parts, key_of, refusal_of_key, within};
 use crate::request::partition::Schema;

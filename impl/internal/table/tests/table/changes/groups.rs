@@ -1,6 +1,7 @@
 //! The groups of one table in one store, with a router, a stream consumer and an index feeder.
 
 use crate::shop;
+use crate::versioned::Versioned;
 use ringleader_core::ids::ReplicaId;
 use ringleader_item::{
     ChangeRecord, Item, PackedItem, Stream, StreamDetails, StreamView, TableChange, TableId,
@@ -11,9 +12,11 @@ use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, PeerLis
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::{Store, StoreOptions, View};
+use ringleader_table::Tables;
 use ringleader_table::changes::{Answer, Delivery, Found, Operation, Read, Work};
 use ringleader_table::partition::{self, Source, token_of};
-use ringleader_table::{Command, Tables, v2, v3};
+use ringleader_table::wire::v1::Command;
+use ringleader_table::wire::{v2, v3};
 use std::sync::Arc;
 
 pub(crate) const TABLE: TableId = TableId(7);

@@ -2,6 +2,7 @@
 
 use crate::changes::groups::{Groups, source, with_shop};
 use crate::shop::{self, key, name, order, put};
+use crate::versioned::Versioned;
 use ringleader_item::{
     BatchGet, CancellationReason, Get, Item, KeysAndAttributes, PackedItem, Put, Refusal,
     Rejection, ReturnCapacity, ReturnMetrics, TableOptions, TransactGet, TransactPart,
@@ -11,7 +12,8 @@ use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::transaction::{Decision, Floor, TransactionId};
 use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Answer, Found, ItemState, Location, Operation, Read};
-use ringleader_table::{Command, v2, v3};
+use ringleader_table::wire::v1::Command;
+use ringleader_table::wire::{v2, v3};
 
 const ID: TransactionId = TransactionId::new(10, 1);
 
@@ -99,9 +101,11 @@ impl Groups {
 
     /// Returns whether a part's item exists, or `None` if it is locked.
     fn has(&self, part: usize, is_strong: bool) -> Option<bool> {
-        let read = v2::Read::Base(ringleader_table::Read::Item(get(part, is_strong)));
+        let read = v2::Read::Base(ringleader_table::wire::v1::Read::Item(get(part, is_strong)));
         match self.all[self.owner_of(part)].read_v2(&read).unwrap() {
-            v2::Found::Base(ringleader_table::Found::Item { item, .. }) => Some(item.is_some()),
+            v2::Found::Base(ringleader_table::wire::v1::Found::Item { item, .. }) => {
+                Some(item.is_some())
+            }
             v2::Found::Rejected(Rejection::Locked) => None,
             other => panic!("{other:?}"),
         }
@@ -240,21 +244,26 @@ fn a_strong_read_waits_only_for_the_transaction_that_it_met_first() {
         let tables = [(name("orders"), keys)].into();
         let batch = BatchGet { tables, capacity: ReturnCapacity::None, called: [].into() };
         let reads: [v3::Read; 2] = [
-            ringleader_table::Read::Item(get(1, true)).into(),
-            ringleader_table::Read::Items { batch, size_max: 1 << 20 }.into(),
+            ringleader_table::wire::v1::Read::Item(get(1, true)).into(),
+            ringleader_table::wire::v1::Read::Items { batch, size_max: 1 << 20 }.into(),
         ];
+        let again = |read: &v3::Read, found: &v3::Found| {
+            let next =
+                ringleader_table::request::Read::from(read.clone()).again(&found.clone().into())?;
+            Some(v3::Read::from(*next))
+        };
         let find = |groups: &Groups, read: &v3::Read| groups.all[1].read_v3(read).unwrap();
         groups.prepare(ID, 1);
         let mut waiting = reads.clone();
         for read in (0..4).flat_map(|_| [0, 1]) {
             let found = find(groups, &waiting[read]);
-            waiting[read] = *two_phase::read_again(&waiting[read], &found).unwrap();
+            waiting[read] = again(&waiting[read], &found).unwrap();
         }
         groups.finish(Decision::Commit);
         let unlocked = reads.each_ref().map(|read| find(groups, read));
         assert!(matches!(groups.prepare(TransactionId::new(11, 1), 1), Answer::Prepared(..)));
         assert_eq!(groups.has(1, true), None, "a new read waits for the new transaction");
         assert_eq!(waiting.each_ref().map(|read| find(groups, read)), unlocked);
-        assert_eq!(two_phase::read_again(&waiting[0], &unlocked[0]), None);
+        assert_eq!(again(&waiting[0], &unlocked[0]), None);
     });
 }

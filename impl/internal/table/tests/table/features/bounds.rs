@@ -2,6 +2,7 @@
 
 use super::{expire, put_part, report, transaction, update};
 use crate::shop::*;
+use crate::versioned::Versioned;
 use ringleader_item::{
     Action, AttributeValue, BatchGet, Called, CancellationReason, Condition, ConditionCheck, Get,
     IndexProjection, IndexUpdate, Item, KeysAndAttributes, Operand, Path, Predicate, Projection,
@@ -11,7 +12,9 @@ use ringleader_item::{
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
 use ringleader_storage::store::{Store, StoreOptions};
-use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v2;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -77,7 +80,7 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
     put_all(&mut tables, &(0..9).map(zeros).collect::<Vec<_>>());
     let gets = (0..9).map(|number| Get::new(name("orders"), key("ann", number))).collect();
     let all = Read::Moment(TransactGet { gets, capacity: ringleader_item::ReturnCapacity::None });
-    assert!(tables.read(&all).unwrap() == Found::Refused(Refusal::TransactionTooLarge));
+    assert!(tables.read_v1(&all).unwrap() == Found::Refused(Refusal::TransactionTooLarge));
 
     let contains = Step::Test(Predicate::Contains {
         container: Operand::Path(Path::attribute("zeros")),
@@ -124,7 +127,7 @@ fn projecting_many_small_values_ends_a_read_early() {
     let capacity = ReturnCapacity::None;
     let batch =
         BatchGet { tables: [(name("orders"), wanted)].into(), capacity, called: Called::new() };
-    let read = tables.read(&Read::Items { batch, size_max: 2 << 20 }).unwrap();
+    let read = tables.read_v1(&Read::Items { batch, size_max: 2 << 20 }).unwrap();
     let Found::Items { unprocessed, .. } = read else { panic!("{read:?}") };
     assert_eq!(unprocessed[&name("orders")].keys, keys[1..]);
 
@@ -138,7 +141,7 @@ fn projecting_many_small_values_ends_a_read_early() {
     };
     let gets = TransactGet { gets: keys.into_iter().map(get).collect(), capacity };
     let refused = Found::Refused(Refusal::TransactionTooLarge);
-    assert_eq!(tables.read(&Read::Moment(gets)).unwrap(), refused);
+    assert_eq!(tables.read_v1(&Read::Moment(gets)).unwrap(), refused);
 }
 
 #[test]
@@ -161,7 +164,7 @@ fn steady_writes_starve_neither_a_backfill_nor_expiry() {
     run(&mut tables, &Command::UpdateTable(update(vec![IndexUpdate::Create(index)])));
     for number in 0..10 {
         put_all(&mut tables, &[order("ann", number, [("state", "new".into())])]);
-        let Found::Upkeep(Some(next)) = tables.read(&Read::Upkeep { now_unix_s: 9 }).unwrap()
+        let Found::Upkeep(Some(next)) = tables.read_v1(&Read::Upkeep { now_unix_s: 9 }).unwrap()
         else {
             panic!("nothing is due")
         };

@@ -3,6 +3,7 @@
 
 use super::{put_part, transaction, update};
 use crate::shop::*;
+use crate::versioned::Versioned;
 use ringleader_item::{
     Action, CancellationReason, Comparator, IndexProjection, IndexUpdate, Item, Operand, Path,
     PathElement, Predicate, Refusal, Rejection, ReturnCapacity, ReturnMetrics, ReturnOld,
@@ -10,7 +11,9 @@ use ringleader_item::{
     UpdateProgram, ValueStep,
 };
 use ringleader_storage::engine::MemoryEngine;
-use ringleader_table::{Answer, Command, Tables, v2};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1::{Answer, Command};
+use ringleader_table::wire::v2;
 
 /// The answers of both versions to a command, each on a table that holds `items`.
 fn both(items: &[Item], command: &Command) -> (Answer, v2::Answer) {

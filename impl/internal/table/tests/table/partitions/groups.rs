@@ -1,6 +1,7 @@
 //! The groups of one table in one store with very little memory, so that many reads are pending.
 
 use crate::shop::{name, shop};
+use crate::versioned::Versioned;
 use ringleader_core::ids::ReplicaId;
 use ringleader_item::{Consumed, Item, Page, Scan, TableDescription};
 use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
@@ -9,7 +10,9 @@ use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::Snapshot;
 use ringleader_storage::store::{Store, StoreError, StoreOptions, View};
 use ringleader_table::partition::{self, PageProgress, PartitionInfo, Source, token_of};
-use ringleader_table::{Command, TableError, Tables, v2, v3};
+use ringleader_table::wire::v1::Command;
+use ringleader_table::wire::{v2, v3};
+use ringleader_table::{TableError, Tables};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

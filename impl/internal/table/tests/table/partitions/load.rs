@@ -5,8 +5,9 @@ use crate::shop::shop;
 use ringleader_item::{
     AttributeValue, Item, KeyAttribute, KeyKind, PackedItem, TableId, TableName, TableOptions,
 };
+use ringleader_table::backup;
 use ringleader_table::request::{Answer, Command, Operation};
-use ringleader_table::{backup, v2};
+use ringleader_table::wire::v2;
 
 #[test]
 fn a_load_fetches_what_its_indexes_need_together() {

@@ -11,8 +11,9 @@ use ringleader_protocols::keyspace::Epoch;
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::load::{SplitPolicy, Unsplittable};
 use ringleader_table::partition::{self, Advice, ForkRefusal, NoSplit, Operation};
-use ringleader_table::v3::Session;
-use ringleader_table::{Answer, Command, Found, Read, v2, v3};
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v3::Session;
+use ringleader_table::wire::{v2, v3};
 
 const FIRST: GroupId = GroupId(128);
 const MIDDLE: Token = Token(u128::MAX / 2);
@@ -73,7 +74,7 @@ fn older_commands_and_reads_respect_ownership() {
     assert!(matches!(run_v2(home, put(&key("c0", 1))), v2::Answer::Moved(_)));
     let get = Get::new(name("orders"), key("c0", 0));
     assert_eq!(home.stored_item(&get).unwrap(), Err(busy.clone()));
-    assert_eq!(home.read(&Read::Scan(scan(None, None))).unwrap(), Found::Refused(busy));
+    assert_eq!(home.read_v1(&Read::Scan(scan(None, None))).unwrap(), Found::Refused(busy));
     groups.fork(MIDDLE);
     let whole_scan = groups.read(FIRST, Read::Scan(scan(None, None)));
     assert!(matches!(whole_scan, v3::Found::Base(v2::Found::Moved(_))), "it has only one half");

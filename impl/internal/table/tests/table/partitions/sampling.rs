@@ -4,8 +4,8 @@ use crate::partitions::groups::{Groups, HOME, orders};
 use crate::shop::*;
 use ringleader_item::{Delete, PackedItem, Put, ReturnCapacity, ReturnOld};
 use ringleader_protocols::keyspace::range::Token;
-use ringleader_table::Command;
 use ringleader_table::partition::Operation;
+use ringleader_table::wire::v1::Command;
 use std::ops::Range;
 
 fn counting(is_sampled: bool) -> Operation {

@@ -2,6 +2,7 @@
 //! local index by price, a sparse keys-only global index by state, and a global index by day that
 //! projects all attributes.
 
+use crate::versioned::Versioned;
 use ringleader_item::{
     AttributeValue, BillingMode, Condition, Delete, GlobalIndex, IndexName, IndexProjection, Item,
     KeyAttribute, KeyCondition, KeyKind, KeySchema, KeyTest, LocalIndex, Number, PackedItem, Page,
@@ -9,7 +10,9 @@ use ringleader_item::{
     TableDefinition, TableDescription, TableId, TableName,
 };
 use ringleader_storage::engine::{Engine, MemoryEngine};
-use ringleader_table::{Answer, Command, Found, Read, Tables, Written, v2};
+use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v2;
+use ringleader_table::{Tables, Written};
 use std::collections::BTreeMap;
 
 pub(crate) fn name(text: &str) -> TableName {
@@ -60,13 +63,13 @@ pub(crate) fn replica() -> Tables<MemoryEngine> {
 }
 
 pub(crate) fn run<E: Engine>(tables: &mut Tables<E>, command: &Command) -> Answer {
-    tables.apply(tables.applied().next(), command).unwrap()
+    tables.apply_v1(tables.applied().next(), command).unwrap()
 }
 
 /// Runs the leader's background work until none is left. Returns the number of commands.
 pub(crate) fn upkeep<E: Engine>(tables: &mut Tables<E>, now_unix_s: u64) -> usize {
     for done in 0.. {
-        let Found::Upkeep(next) = tables.read(&Read::Upkeep { now_unix_s }).unwrap() else {
+        let Found::Upkeep(next) = tables.read_v1(&Read::Upkeep { now_unix_s }).unwrap() else {
             panic!("no upkeep")
         };
         let Some(command) = next else { return done };
@@ -150,7 +153,7 @@ pub(crate) fn scan(of: Option<&str>, segment: Option<Segment>) -> Scan {
 }
 
 pub(crate) fn page<E: Engine>(tables: &Tables<E>, read: &Read) -> Result<Page, Refusal> {
-    match tables.read(read).unwrap() {
+    match tables.read_v1(read).unwrap() {
         Found::Page { page, .. } => Ok(page),
         Found::Refused(refusal) => Err(refusal),
         other => panic!("{other:?}"),

@@ -192,6 +192,8 @@ mod tests {
     use super::*;
     use crate::disk::Volume;
     use crate::store::options::StoreOptions;
+    use rand_xoshiro::SplitMix64;
+    use rand_xoshiro::rand_core::{Rng, SeedableRng};
     use std::collections::BTreeSet;
 
     /// Overwrites random keys of a tree that is about 18 flushes large, and returns the bytes that
@@ -203,12 +205,9 @@ mod tests {
         let volume = Volume::new(directory.path());
         let options = StoreOptions { file_bytes: FILE_BYTES, ..StoreOptions::new(8 << 20, 1) };
         let lsm = Lsm::open(volume, &options, &mut [].into_iter()).unwrap();
-        let mut random = 1_u32;
+        let mut random = SplitMix64::seed_from_u64(1);
         for _ in 0..80 {
-            let mut next_key = || {
-                random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-                ((random >> 8) % 900).to_be_bytes()
-            };
+            let mut next_key = || (random.next_u32() % 900).to_be_bytes();
             let keys: BTreeSet<_> = (0..50).map(|_| next_key()).collect();
             lsm.write(&mut keys.iter().map(|key| (1, &key[..], Some(&[7; 1_000][..])))).unwrap();
             while lsm.compact(&[], false, None).unwrap() {}

@@ -1,9 +1,8 @@
 //! A storage backend that detects blocks which change on disk while the tree is open.
 //!
 //! redb verifies its page checksums only when the tree is opened. The checksum in each value
-//! catches much of the damage that can happen later, but not all of it. A damaged key or branch
-//! page makes a lookup miss, so that no value is read and checked. A flush would also copy such a
-//! page and give the copy a valid checksum.
+//! catches much of the damage that can happen later, but not all of it: a damaged page can hide
+//! whole entries, and format 1 has no such checksums.
 //!
 //! This backend therefore keeps a CRC-32 of each block in memory (1 MiB per GiB of file), and
 //! checks it on every read from the disk. The checksum is recorded when the block is written, or
@@ -14,8 +13,6 @@ use std::io;
 use std::sync::{Mutex, MutexGuard};
 
 use redb::StorageBackend;
-
-use super::error::DamageRecord;
 
 /// redb's page size. redb reads and writes whole pages, except for the file's header.
 const BLOCK: usize = 4096;
@@ -30,12 +27,11 @@ pub(super) struct Verified<B> {
     /// The checksum of each block, indexed by block number. Blocks beyond the end of the vector are
     /// unknown.
     checksums: Mutex<Vec<u32>>,
-    damage: DamageRecord,
 }
 
 impl<B> Verified<B> {
-    pub(super) fn new(backend: B, damage: DamageRecord) -> Self {
-        Self { backend, checksums: Mutex::default(), damage }
+    pub(super) fn new(backend: B) -> Self {
+        Self { backend, checksums: Mutex::default() }
     }
 
     fn checksums(&self) -> MutexGuard<'_, Vec<u32>> {
@@ -83,7 +79,7 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
                 *known
             });
             if found != expected {
-                let error = self.damage.record(format_args!("the block at byte {}", block * BLOCK));
+                let error = format!("the block at byte {} fails its checksum", block * BLOCK);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, error));
             }
         }
@@ -118,7 +114,7 @@ mod tests {
 
     #[test]
     fn only_changes_that_bypass_the_backend_are_damage() {
-        let file = Verified::new(InMemoryBackend::new(), DamageRecord::new("tree"));
+        let file = Verified::new(InMemoryBackend::new());
         let read = |block: u64| file.read(block * 4096, &mut [0; BLOCK]).is_ok();
         file.set_len(4 * 4096).unwrap();
         file.write(0, &[1; 4 * BLOCK]).unwrap();

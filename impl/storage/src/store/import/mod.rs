@@ -3,28 +3,18 @@
 //! The tree is received like a snapshot, so the view changes in one atomic step. Its file is removed only
 //! after that step is durable. An import that is interrupted at any point can be repeated.
 
+mod tree_reader;
+mod verified;
+
 use std::sync::Arc;
 
+use self::tree_reader::TreeReader;
 use super::error::{Result, StoreError};
 use super::view::View;
-use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions};
 use crate::disk::Disk;
-use crate::engine::{Engine, Snapshot, StageError};
+use crate::engine::{Engine, StageError};
 
 const PART_BYTES: usize = 1 << 20;
-
-fn convert(error: TreeError) -> StoreError {
-    if let TreeError::Damaged { found } = error {
-        StoreError::Damaged { found }
-    } else {
-        StoreError::disk(error)
-    }
-}
-
-fn open(disk: &Arc<dyn Disk>, name: &str) -> Result<TreeEngine> {
-    let options = TreeOptions { folding: Flushing::Inline, ..TreeOptions::default() };
-    TreeEngine::open_on(disk, name, options).map_err(convert)
-}
 
 impl View {
     /// Imports the tree in the file `name`, if there is one, and removes the file. A snapshot that
@@ -46,11 +36,11 @@ impl View {
             .map(|suffix| Some(format!("{name}{suffix}")).filter(|name| files.contains(name)));
         self.store.clone().blocking(|| {
             if let Some(name) = &tree
-                && let Some(index) = self.receive(&open(disk, name)?, progress)?
+                && let Some(index) = self.receive(&TreeReader::open(disk, name)?, progress)?
             {
                 self.install(index)?;
             }
-            match staged.as_ref().map(|name| open(disk, name)) {
+            match staged.as_ref().map(|name| TreeReader::open(disk, name)) {
                 Some(Ok(staged)) => self.receive(&staged, progress).map(drop),
                 // Ignore a damaged staged tree, because an unfinished transfer may leave arbitrary
                 // contents. If the log needs this snapshot, recovery reports that it is missing.
@@ -66,14 +56,13 @@ impl View {
 
     /// Durably stages a tree as a snapshot, and returns its index. Returns `None` if this view is
     /// already at least as new as the tree.
-    fn receive(&mut self, tree: &TreeEngine, progress: &mut dyn FnMut(u64)) -> Result<Option<u64>> {
-        let snapshot = tree.snapshot().map_err(convert)?;
-        if snapshot.index() <= self.applied() {
+    fn receive(&mut self, tree: &TreeReader, progress: &mut dyn FnMut(u64)) -> Result<Option<u64>> {
+        if tree.applied <= self.applied() {
             return Ok(None);
         }
         let (mut after, mut bytes) = (None, 0);
         for number in 0.. {
-            let part = snapshot.part(after.as_deref(), PART_BYTES).map_err(convert)?;
+            let part = tree.part(after.as_deref(), PART_BYTES)?;
             self.stage(number, &part.bytes).map_err(|error| match error {
                 StageError::Part(error) => StoreError::damaged(error),
                 StageError::Engine(error) => error,
@@ -85,7 +74,7 @@ impl View {
                 break;
             }
         }
-        self.finish_staging(snapshot.index())?;
-        Ok(Some(snapshot.index()))
+        self.finish_staging(tree.applied)?;
+        Ok(Some(tree.applied))
     }
 }
