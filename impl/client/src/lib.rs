@@ -31,10 +31,8 @@ mod session;
 
 mod access;
 mod connection;
-#[doc(hidden)]
 pub mod http;
 mod native;
-#[doc(hidden)]
 pub mod trust;
 
 mod cluster;

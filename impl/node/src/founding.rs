@@ -196,7 +196,6 @@ pub async fn node_at(address: &str, cluster: &Cluster, tls: Option<&PeerTls>) ->
 /// Returns the reason, if any, that a new process with these keys could not connect to a node
 /// running at `address`. Transient failures are ignored. If `keys` is `None`, only the name lookup
 /// is checked.
-#[doc(hidden)]
 pub async fn obstacle_at(
     address: &str,
     keys: Option<(&Cluster, Option<&PeerTls>)>,

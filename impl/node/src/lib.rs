@@ -92,10 +92,8 @@ mod compat;
 mod driver;
 pub mod embed;
 mod error;
-#[doc(hidden)]
 pub mod founding;
 mod input;
-#[doc(hidden)]
 pub mod limits;
 mod local;
 pub mod machine;
@@ -103,36 +101,26 @@ mod node;
 mod outcome;
 mod peer;
 mod recovery;
-#[doc(hidden)]
 pub mod repair;
 mod services;
 mod space;
 mod start;
 mod stopwatch;
-#[doc(hidden)]
 pub mod system;
 mod tasks;
-#[doc(hidden)]
 pub mod waits;
 mod wal;
 
 pub use client::{Handle, Hosted, Pipe, Reader};
-#[doc(hidden)]
 pub use clock::Skew;
-#[doc(hidden)]
 pub use compat::{Started, start, start_in_cluster};
-#[doc(hidden)]
 pub use driver::CRASH_DUMP_LABEL;
-#[doc(hidden)]
 pub use driver::Impairments;
 pub use error::NodeError;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};
-#[doc(hidden)]
 pub use space::DiskReport;
 pub use start::{NodeOptions, Options, Running};
-#[doc(hidden)]
 pub use tasks::LocalBoxFuture;
-#[doc(hidden)]
 pub use wal::{Journal, JournalError};

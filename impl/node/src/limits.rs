@@ -5,19 +5,19 @@ use std::time::Duration;
 
 /// The capacity of the driver's input channel, which carries requests and the frames read from
 /// peers' sockets. Producers wait when it is full, which applies backpressure to their sockets.
-pub const INPUTS_MAX: usize = 1024;
+pub(crate) const INPUTS_MAX: usize = 1024;
 
 /// The maximum number of inputs that the driver handles before it carries out the resulting
 /// actions. Larger batches only add latency.
-pub const INPUT_BATCH_MAX: usize = 256;
+pub(crate) const INPUT_BATCH_MAX: usize = 256;
 
 /// The maximum number of one replica's records that may be waiting for the disk. Once the node as a
 /// whole has a quarter of this number, the driver handles completions but takes no further input.
-pub const LOG_QUEUE_RECORDS_MAX: usize = 1 << 16;
+pub(crate) const LOG_QUEUE_RECORDS_MAX: usize = 1 << 16;
 const _: () = assert!(ringleader_replica::interpreter::WRITES_PENDING_MAX <= LOG_QUEUE_RECORDS_MAX);
 
 /// The number of records waiting for the disk above which the driver takes no further input.
-pub const LOG_BACKLOG_RECORDS_MAX: usize = LOG_QUEUE_RECORDS_MAX / 4;
+pub(crate) const LOG_BACKLOG_RECORDS_MAX: usize = LOG_QUEUE_RECORDS_MAX / 4;
 
 /// The number of bytes waiting for the disk above which the driver takes no further input. A disk
 /// that writes 200 MB/s needs a fraction of a second for this amount.
@@ -25,7 +25,7 @@ pub const LOG_BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// The disk counts as stalled once the backlog has blocked input for this long without any write
 /// completing. Requests are then refused, and messages from peers are dropped.
-pub const LOG_STALL: Duration = Duration::from_secs(1);
+pub(crate) const LOG_STALL: Duration = Duration::from_secs(1);
 
 /// Once a commit of the log has taken this long, a leader checks whether its followers' disks are ahead of its own.
 pub(crate) const DISK_SUSPECT: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ pub(crate) const LINK_RESERVE_BYTES: usize =
 pub const INBOUND_CONNECTIONS_MAX: usize = 64;
 
 /// The time that a new connection on the peer port is given to identify itself.
-pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dialer's timeout for one step of a handshake. Each step takes one round trip, apart from the
 /// acceptor's probe.
@@ -86,22 +86,22 @@ pub(crate) const WARNINGS_MAX: usize = 1024;
 
 /// How long a stopping leader waits for a peer to take over. This is about three election timeouts
 /// of 300 ms.
-pub const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
 /// The delay after a failure to accept a connection.
-pub const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The buffer space for one read from a peer's connection.
-pub const READ_BUFFER_BYTES: usize = 64 << 10;
+pub(crate) const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// The timeout after which an attempt to connect to a peer is repeated. The kernel would repeat a
 /// lost attempt only after a second. A distant peer gets more time.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A connection to a peer is closed when sent data stays unacknowledged for this long. The kernel's
 /// own retransmissions back off exponentially: after a minute without a network, it retries only
 /// once a minute.
-pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
+pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
 /// A connection is closed if bytes keep arriving for this long without completing a frame. This is
 /// enough for the longest frame at 4 Mbit/s. A frame's checksum is read last, so a corrupted length
@@ -109,18 +109,18 @@ pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 pub(crate) const FRAME_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The delay before the second attempt to connect. It doubles with each further attempt.
-pub const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(25);
+pub(crate) const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(25);
 
 /// The longest delay between attempts to connect. It is short enough that the end of a network
 /// partition is noticed within an election timeout.
-pub const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(200);
+pub(crate) const RECONNECT_DELAY_MAX: Duration = Duration::from_millis(200);
 
 /// How long a request may go without reaching a leader before it is refused. This allows for
 /// several elections, each of which takes at most two election timeouts of 300 ms.
-pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
+pub(crate) const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which requests are retried while no leader can be reached.
-pub const ROUTE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const ROUTE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a request waits for its answer. A write that times out has an unknown outcome.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -134,19 +134,19 @@ pub const WAITING_EFFECTS_MAX: usize = 1024;
 
 /// How often a leader checks whether a repair snapshot is ready, and tells the waiting node that it
 /// is still being prepared.
-pub const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long either side of a repair tolerates silence from the other before giving up. It allows
 /// for the leader's write, which may take [`REQUEST_TIMEOUT`].
-pub const REPAIR_SILENCE_MAX: Duration = REQUEST_TIMEOUT.saturating_mul(2);
+pub(crate) const REPAIR_SILENCE_MAX: Duration = REQUEST_TIMEOUT.saturating_mul(2);
 
 /// The maximum number of nodes that receive a repair snapshot at once, which is a minority of the
 /// largest group. Each transfer keeps a checkpoint's pages in use.
-pub const REPAIRS_MAX: usize = 3;
+pub(crate) const REPAIRS_MAX: usize = 3;
 
 /// A warning is logged if applying one batch of entries takes longer than this, which is a third of
 /// the usual election timeout.
-pub const SLOW_APPLY: Duration = Duration::from_millis(100);
+pub(crate) const SLOW_APPLY: Duration = Duration::from_millis(100);
 
 /// How long the host applies entries and answers reads before it takes inputs again. This is a
 /// tenth of the usual heartbeat interval.
@@ -182,7 +182,7 @@ pub(crate) const CLIENTS_MAX: usize = 256;
 
 /// How long a call waits for its answer before it ends with an unknown outcome. This leaves time
 /// for the service to make one request of its own.
-pub const CALL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_mul(2);
+pub(crate) const CALL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_mul(2);
 
 /// The maximum number of outgoing calls that a node has open for one service, and also of incoming
 /// calls that one service runs at once.
@@ -192,7 +192,7 @@ pub(crate) const CALLS_MAX: usize = 8192;
 pub const CALL_BYTES_MAX: usize = ringleader_wire::limits::COMMAND_LENGTH_MAX;
 
 /// The streams of the log that are journals. The others belong to replicas.
-pub const JOURNAL_STREAMS: Range<u64> = ringleader_replica::host::JOURNALS;
+pub(crate) const JOURNAL_STREAMS: Range<u64> = ringleader_replica::host::JOURNALS;
 
 /// The number of threads that read from the store and the log for the host, and therefore the
 /// number of reads that can wait for the disk at once.
@@ -200,13 +200,13 @@ pub(crate) const READ_THREADS: usize = 4;
 
 /// The longest time that a task waits for the store before it tries again, even if no job has
 /// completed.
-pub const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);
+pub(crate) const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);
 
 /// The interval of [`ringleader_storage::store::Store::tick`].
 pub(crate) const STORE_TICK: Duration = Duration::from_secs(1);
 
 /// The service on which nodes report the state of their disks and relay frames. Its messages reach no listener.
-pub const SPACE_SERVICE: u8 = u8::MAX;
+pub(crate) const SPACE_SERVICE: u8 = u8::MAX;
 
 /// The range of intervals between two measurements of the free disk space.
 pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
@@ -224,11 +224,9 @@ pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);
 pub(crate) const GREETING_TIMEOUT: Duration = HANDSHAKE_TIMEOUT;
 
 /// A request that takes this long is reported in the log. That is many times the latency of a healthy write in one region.
-#[doc(hidden)]
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
 
 /// The minimum interval between two log lines about slow requests.
-#[doc(hidden)]
 pub const SLOW_REQUEST_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The minimum interval between two queries to the kernel about how long the protocol thread has

@@ -246,7 +246,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Starts data-loss detection, in which this node and its peers check each other for lost data.
     /// `end` is the end of this node's log. Call this before the node's tasks first run, and spawn
     /// the returned future.
-    #[doc(hidden)]
     #[must_use]
     pub fn start_data_loss_detection(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
         let (network, peers) = (Rc::clone(&self.0.network), self.peers());
@@ -261,19 +260,16 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
     /// Waits until it is established that no reachable peer knows of data that this node has lost.
     /// The node must not serve anything until then.
-    #[doc(hidden)]
     pub async fn cleared(&self) {
         self.0.network.data_loss.cleared().await;
     }
 
     /// Waits until a peer shows that this node has lost data, and returns that peer.
-    #[doc(hidden)]
     pub async fn contradicted(&self) -> NodeId {
         self.0.network.data_loss.contradicted().await
     }
 
     /// Returns an epoch under which this node will accept a peer's repaired log.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
         self.0.network.data_loss.next_epoch(of, unix_ms)
@@ -288,14 +284,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Allows this node and its peers to change their addresses, including configured addresses.
     /// The node announces `address` as its own, and asks `seeds` and its peers about the nodes that
     /// it cannot reach.
-    #[doc(hidden)]
     pub fn allow_moves(&self, address: String, seeds: Vec<String>) {
         self.0.network.allow_moves(address, seeds);
     }
 
     /// Sets the function that finds a node's peer address when a seed names one of the node's other
     /// ports.
-    #[doc(hidden)]
     pub fn set_port_lookup(&self, lookup: fn(String) -> LocalBoxFuture<Option<String>>) {
         self.0.network.port_lookup.set(Some(lookup));
     }
@@ -326,7 +320,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
     /// Returns the connected peers and clients, each with the highest feature level that it
     /// supports.
-    #[doc(hidden)]
     #[must_use]
     pub fn supported_levels(&self) -> Vec<(NodeId, ringleader_wire::cluster::FeatureLevel)> {
         self.0.network.supported_levels()
@@ -400,7 +393,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
     }
 
     /// Returns the current problems with this node's disk and links.
-    #[doc(hidden)]
     #[must_use]
     pub fn impairments(&self) -> crate::Impairments {
         let mut found = self.0.local.impairments.borrow().clone();
@@ -409,14 +401,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
     }
 
     /// Returns statistics on where this node's completed requests spent their time.
-    #[doc(hidden)]
     #[must_use]
     pub fn waits(&self) -> Waits {
         self.0.local.stopwatch.waits()
     }
 
     /// Returns how many bytes the log has written since this node started, or `None` for a client.
-    #[doc(hidden)]
     #[must_use]
     pub fn log_traffic(&self) -> Option<Traffic> {
         self.0.log_traffic.as_deref().map(TrafficCounters::read)
@@ -424,14 +414,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
     /// Returns whether a node is responding, either directly or through a relay. This is stricter
     /// than `is_reachable`: a paused process keeps its connections open, but does not respond.
-    #[doc(hidden)]
     #[must_use]
     pub fn answers(&self, node: NodeId) -> bool {
         node == self.id() || self.0.network.has_way(node)
     }
 
     /// Returns whether a peer has announced that its disk is slow.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_slow_disk(&self, peer: NodeId) -> bool {
         self.0.network.replica_health(peer).is_some_and(|it| {

@@ -9,7 +9,6 @@ use ringleader_replica::ReplicatedState;
 use ringleader_replica::host::WriteFilter;
 use std::collections::BTreeSet;
 
-#[doc(hidden)]
 impl<S: ReplicatedState + 'static> Node<S> {
     /// Ignores these nodes from now on. If one of them sends anything, it is answered with an empty
     /// message to `service`.

@@ -119,7 +119,6 @@ pub async fn identity_of(
 }
 
 /// Returns the addresses of other nodes that a node has learned and saved in its store.
-#[doc(hidden)]
 #[must_use]
 pub fn stored_addresses(store: &ringleader_storage::store::Store) -> Vec<String> {
     let addresses = Addresses::default();

@@ -192,7 +192,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Returns whether this node's disk is full, or the disk of any node with which it shares a
     /// group. If so, work that can be postponed should not use any space. The disk of a node that
     /// holds no replica is irrelevant.
-    #[doc(hidden)]
     #[must_use]
     pub fn shares_a_full_disk(&self) -> bool {
         let full = self.0.local.space.full.borrow();

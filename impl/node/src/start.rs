@@ -69,7 +69,6 @@ pub struct NodeOptions {
     /// [full flight recording](ringleader_wire::full_recording).
     pub flight_dir: Option<PathBuf>,
     /// The key that encrypts crash dumps.
-    #[doc(hidden)]
     pub crash_dump_key: Option<Key>,
 }
 
@@ -118,7 +117,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
     }
 
     /// Like [`Node::start`], but takes a listener that may be simulated.
-    #[doc(hidden)]
     pub fn start_on(
         NodeOptions { options, cluster, joined, flight_dir, crash_dump_key }: NodeOptions,
         (wal, recovered): (Wal, &Recovered),

@@ -106,7 +106,7 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Makes the next [`Replica::apply`] retry the calls that returned [`StateError::pending`]. A
     /// driver calls this when the state machine's storage has made progress.
-    pub fn resume(&mut self) {
+    pub(crate) fn resume(&mut self) {
         self.applying.is_pending = false;
         for id in self.applying.waiting_reads.drain(..).rev() {
             self.ready_reads.push_front(id);
@@ -116,7 +116,7 @@ impl<S: ReplicatedState> Replica<S> {
     /// Returns whether an entry, a read or snapshot work is waiting for the state machine's
     /// storage.
     #[must_use]
-    pub fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         let Applying { is_pending, is_paused, waiting_reads, .. } = &self.applying;
         let is_held_up = (*is_pending || *is_paused) && self.applied < self.apply_upto;
         is_held_up || !waiting_reads.is_empty() || self.snapshots.is_pending()

@@ -30,7 +30,6 @@ const BYTES_MAX: usize = 1 << 20;
 static DIVISOR: AtomicUsize = AtomicUsize::new(1);
 
 /// Shortens all recordings of this process to a few dozen inputs, for a process that runs many nodes.
-#[doc(hidden)]
 pub fn keep_recordings_short() {
     DIVISOR.store(128, Relaxed);
 }
@@ -112,7 +111,7 @@ impl Flight {
     ///
     /// # Errors
     /// When the effects, or the state at the end of a half, differ.
-    pub fn replay(&self, end: &Replicated) -> Result<usize, Deviation> {
+    pub(crate) fn replay(&self, end: &Replicated) -> Result<usize, Deviation> {
         let mut inputs = 0;
         let ends = self.older.as_ref().map(|older| (older, &self.newer.stretch.start));
         for (half, end) in ends.into_iter().chain([(&self.newer, end)]) {
@@ -136,7 +135,7 @@ impl Flight {
     /// Returns the recording in a form that another process can replay. `end` is the machine's
     /// current state, or `None` if an invariant was violated.
     #[must_use]
-    pub fn recording(&self, end: Option<&Replicated>) -> Recording {
+    pub(crate) fn recording(&self, end: Option<&Replicated>) -> Recording {
         let halves = self.older.iter().chain([&self.newer]);
         Recording {
             stretches: halves.map(|half| half.stretch.clone()).collect(),

@@ -32,7 +32,7 @@ pub const AFTER_IS_ISSUED: &str = "an effect waits only for a write that was iss
 
 /// The invariant that is violated when an encoded message or write exceeds
 /// [`ringleader_wire::limits::MACHINE_VALUE_LENGTH_MAX`].
-pub const VALUES_FIT: &str = "messages and writes have an encoded form within the limit";
+pub(crate) const VALUES_FIT: &str = "messages and writes have an encoded form within the limit";
 
 /// The maximum number of one machine's writes that may be waiting for the disk.
 pub const WRITES_PENDING_MAX: usize = 1 << 16;

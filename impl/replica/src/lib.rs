@@ -34,7 +34,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`action`], [`state`] | events and actions; the state machine trait |
+//! | `action`, `state` | events and actions; the state machine trait |
 //! | [`host`] | runs all replicas of a node over one log, one store and one timer queue |
 //! | `apply` | applies entries and answers reads, without waiting for a disk |
 //! | `relocation` | copies an idle replica's records to the end of the shared log |
@@ -51,37 +51,29 @@
 
 #![forbid(unsafe_code)]
 
-pub mod action;
+mod action;
 mod apply;
 mod barrier;
 mod base;
 mod checkpoint_interval;
 pub mod conformance;
 pub mod embed;
-#[doc(hidden)]
 pub mod flight;
-#[doc(hidden)]
 pub mod group_commit;
 pub mod host;
-#[doc(hidden)]
 pub mod interpreter;
 mod layout;
-#[doc(hidden)]
 pub mod limits;
 mod log_batch;
 mod outbox;
-#[doc(hidden)]
-pub mod recovery;
+mod recovery;
 mod relocation;
-#[doc(hidden)]
 pub mod repair;
 mod replica;
 mod snapshots;
-pub mod state;
-#[doc(hidden)]
-pub mod stored;
-#[doc(hidden)]
-pub mod timers;
+mod state;
+mod stored;
+mod timers;
 mod write_pause;
 
 pub use action::{Action, Event, LogRecord, Outcome, Refusal, Role, Status};
@@ -89,4 +81,3 @@ pub use recovery::{FoundLog, RecoverError};
 pub use replica::{Replica, Tuning};
 pub use state::{Fork, ReplicatedState, SentState, Staging, StateError, StateSnapshot};
 pub use stored::{StoredError, StoredRange, StoredReader};
-pub use timers::Timers;

@@ -13,34 +13,34 @@ pub const APPLY_ENTRIES_MAX: u64 = 1024;
 
 /// The maximum number of applied entries that are kept in memory for lagging peers. This window
 /// covers three seconds at 20,000 writes a second.
-pub const WINDOW_ENTRIES_MAX: usize = 1 << 16;
+pub(crate) const WINDOW_ENTRIES_MAX: usize = 1 << 16;
 
 /// The number of applied entries that are kept in memory even if no peer is known to lack them, in
 /// case this follower becomes the leader. A window this small also fits in the processor's cache.
-pub const WINDOW_ENTRIES_MIN: usize = 1 << 10;
+pub(crate) const WINDOW_ENTRIES_MIN: usize = 1 << 10;
 
 /// The number of applied entries that a sleeping replica keeps in memory.
 pub(crate) const WINDOW_ENTRIES_IDLE: usize = 4;
 
 /// The maximum total size of the applied commands that are kept in memory for lagging peers.
-pub const WINDOW_BYTES_MAX: usize = 32 << 20;
+pub(crate) const WINDOW_BYTES_MAX: usize = 32 << 20;
 
 /// A log position is recorded once per this many entries, which bounds how many entries a read has
 /// to skip. At 16 bytes per position, 100 million entries cost 25 MB.
-pub const POSITION_STRIDE: u64 = 64;
+pub(crate) const POSITION_STRIDE: u64 = 64;
 
 /// A log reader reads on from its current position, instead of seeking, if the next record that it
 /// needs is at most this far ahead. After a seek it also skips at most this many bytes, because a
 /// replica records a position whenever the log has grown by this much.
-pub const SKIPPED_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const SKIPPED_BYTES_MAX: u64 = 4 << 20;
 
 /// A checkpoint starts after this many bytes of commands. This bounds how much a restart must apply
 /// again, and how much the log holds beyond what peers need.
-pub const CHECKPOINT_BYTES: usize = 32 << 20;
+pub(crate) const CHECKPOINT_BYTES: usize = 32 << 20;
 
 /// A base record is written after this many bytes. That makes four base records per 16 MiB segment,
 /// so the log keeps little more than one unneeded segment.
-pub const BASE_INTERVAL_BYTES: usize = 4 << 20;
+pub(crate) const BASE_INTERVAL_BYTES: usize = 4 << 20;
 
 /// The maximum number of unapplied entries for which a base record is written. Each such entry
 /// takes 20 bytes, so a larger base record might exceed the record size limit. This can happen
@@ -51,7 +51,7 @@ pub const BASE_ENTRIES_MAX: u64 = 1 << 18;
 /// A learner or a snapshot receiver counts as stalled if it makes no progress while the leader
 /// applies this many bytes of commands. That is half a minute at 10,000 writes of 1 KB a second.
 /// Until then the leader keeps the log and the checkpoint that the peer needs.
-pub const HELD_BACK_BYTES: usize = 256 << 20;
+pub(crate) const HELD_BACK_BYTES: usize = 256 << 20;
 
 /// The number of snapshot parts that one step reads while skipping ahead to the part where a
 /// receiver resumes. Four parts of 256 KiB take about 2 ms.
@@ -68,17 +68,17 @@ pub(crate) const WRITE_PAUSE_BACKOFF: u64 = 10;
 
 /// A timer counts as late if it fires more than this long after its deadline, which means that the
 /// thread was busy or paused. The node's event loop has a resolution of one millisecond.
-pub const LATE_MAX: Tick = Tick(10_000);
+pub(crate) const LATE_MAX: Tick = Tick(10_000);
 
 /// The extra delay before a late election timer fires, which gives the node time to read its
 /// sockets. Reading two heartbeats that waited in the sockets takes well under a millisecond, but a
 /// peer that was stalled for the same reason needs a little longer to send.
-pub const LATE_GRACE: Tick = Tick(50_000);
+pub(crate) const LATE_GRACE: Tick = Tick(50_000);
 
 /// A checkpoint or a base record is also due when the node's log has grown by this multiple of its
 /// interval. The log can grow much faster than a replica's commands, because each small write takes
 /// a whole block and other groups write to the same log.
-pub const LOG_PER_CHECKPOINT: u64 = 4;
+pub(crate) const LOG_PER_CHECKPOINT: u64 = 4;
 
 /// The number of times that a replica marks its progress during one checkpoint interval. After a
 /// flush that the store began, the replica's next checkpoint comes early by at most the distance

@@ -51,7 +51,7 @@ impl<S: ReplicatedState> Replica<S> {
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
-    pub fn send_repair_snapshot(
+    pub(crate) fn send_repair_snapshot(
         &mut self,
         transfer: &mut RepairSnapshot,
     ) -> Result<Offer<S::Snapshot>, StateError> {

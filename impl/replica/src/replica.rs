@@ -310,14 +310,12 @@ impl<S: ReplicatedState> Replica<S> {
     }
 
     /// Returns the last entry that this replica has durably trimmed from its log.
-    #[doc(hidden)]
     #[must_use]
     pub fn durable_start(&self) -> LogIndex {
         self.layout.start
     }
 
     /// Returns the last checkpointed entry. A restart applies only the entries after it.
-    #[doc(hidden)]
     #[must_use]
     pub fn checkpointed(&self) -> LogIndex {
         self.snapshots.checkpointed()
@@ -438,7 +436,7 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Returns the leader, if this replica knows it and has not halted.
     #[must_use]
-    pub fn leader(&self) -> Option<ReplicaId> {
+    pub(crate) fn leader(&self) -> Option<ReplicaId> {
         if self.halted.is_some() { None } else { self.group.leader() }
     }
 

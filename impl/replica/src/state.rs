@@ -100,7 +100,6 @@ pub trait ReplicatedState:
     ///
     /// # Errors
     /// When the underlying storage fails.
-    #[doc(hidden)]
     fn advance(
         &mut self,
         _index: LogIndex,

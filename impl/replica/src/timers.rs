@@ -14,7 +14,7 @@ fn up_to(random: &mut SplitMix64, bound: Tick) -> u64 {
 
 /// The armed timers and their deadlines.
 #[derive(Clone, Debug)]
-pub struct Timers<T = Timer> {
+pub(crate) struct Timers<T = Timer> {
     /// The armed timers, sorted by timer. A vector is enough, because there are few.
     armed: Vec<(T, Armed)>,
     random: SplitMix64,
@@ -30,13 +30,13 @@ struct Armed {
 impl<T: Ord> Timers<T> {
     /// Creates a set with no armed timer. `seed` seeds the jitter.
     #[must_use]
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self { armed: Vec::new(), random: SplitMix64::seed_from_u64(seed) }
     }
 
     /// Sets a timer to fire at `now` plus `delay` plus a random part of `jitter`. This replaces any
     /// earlier deadline of the same timer.
-    pub fn arm(&mut self, timer: T, delay: Tick, jitter: Tick, now: Tick) {
+    pub(crate) fn arm(&mut self, timer: T, delay: Tick, jitter: Tick, now: Tick) {
         let jitter = up_to(&mut self.random, jitter);
         let at = Tick(now.0.saturating_add(delay.0).saturating_add(jitter));
         let armed = Armed { at, deferred: false };
@@ -53,20 +53,20 @@ impl<T: Ord> Timers<T> {
 
     /// Cancels a timer.
     #[expect(clippy::needless_pass_by_value, reason = "a name is given as it is to `arm`")]
-    pub fn disarm(&mut self, timer: T) {
+    pub(crate) fn disarm(&mut self, timer: T) {
         if let Ok(place) = self.place(&timer) {
             self.armed.remove(place);
         }
     }
 
     /// Cancels all timers.
-    pub fn disarm_all(&mut self) {
+    pub(crate) fn disarm_all(&mut self) {
         self.armed.clear();
     }
 
     /// Returns the earliest deadline.
     #[must_use]
-    pub fn next(&self) -> Option<Tick> {
+    pub(crate) fn next(&self) -> Option<Tick> {
         self.armed.iter().map(|(_, armed)| armed.at).min()
     }
 
@@ -84,7 +84,7 @@ impl Timers {
     /// A late election timer means that this thread was not running, for example because it was
     /// writing the tree or the process was paused. The leader's heartbeats may still be unread in
     /// the socket, so the timer is deferred once.
-    pub fn take_due(&mut self, now: Tick) -> Option<Timer> {
+    pub(crate) fn take_due(&mut self, now: Tick) -> Option<Timer> {
         let election = self.place(&Timer::Election).ok().map(|place| &mut self.armed[place].1);
         if let Some(election) = election
             && !election.deferred

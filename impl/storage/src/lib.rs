@@ -34,7 +34,6 @@
 )]
 
 pub mod disk;
-#[doc(hidden)]
 pub mod encryption;
 pub mod engine;
 pub mod store;

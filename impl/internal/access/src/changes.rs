@@ -5,9 +5,10 @@ use super::caller::Caller;
 use super::record::shortened;
 use ringleader_api::insights::InsightsAction;
 use ringleader_api::{Call, Request};
-use ringleader_item::options::SecurityChange;
-use ringleader_item::stream::StreamChange;
-use ringleader_item::{BillingMode, Capacity, IndexUpdate, TableChange, TableClass, Throughput};
+use ringleader_item::{
+    BillingMode, Capacity, IndexUpdate, SecurityChange, StreamChange, TableChange, TableClass,
+    Throughput,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -11,8 +11,7 @@ use crate::policy::{Action, Budget, Context, Effect, Key, Policy, Question, Valu
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_archive::time_text;
 use ringleader_cluster::clock::{self, unix_ms};
-use ringleader_item::ReturnCapacity;
-use ringleader_item::options::Security;
+use ringleader_item::{ReturnCapacity, Security};
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
 

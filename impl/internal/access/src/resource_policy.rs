@@ -8,8 +8,7 @@ use crate::policy::Owner;
 use ringleader_api::security::PolicyRequest;
 use ringleader_api::{ApiError, ErrorKind, FeatureRequest};
 use ringleader_cluster::router::Consistency;
-use ringleader_item::options::{Security, SecurityChange};
-use ringleader_item::{TableChange, TableDetails, TableName};
+use ringleader_item::{Security, SecurityChange, TableChange, TableDetails, TableName};
 use ringleader_table::request::Operation;
 use serde_json::{Value, json};
 

@@ -9,10 +9,9 @@ use super::Access;
 use super::catalog::{Source, Table};
 use super::usage::Key;
 use ringleader_api::access::ItemAccess;
-use ringleader_item::capacity::Price;
 use ringleader_item::{
-    AttributeValue, IndexName, IndexProjection, Item, KeyLayout, KeyTest, PackedItem, Query, Scan,
-    SourceKind, Units, Update,
+    AttributeValue, IndexName, IndexProjection, Item, KeyLayout, KeyTest, PackedItem, Price, Query,
+    Scan, SourceKind, Units, Update,
 };
 use ringleader_protocols::admission::UNIT;
 use ringleader_protocols::keyspace::range::Token;

@@ -15,10 +15,9 @@ use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
 use ringleader_cluster::clock::unix_ms;
 use ringleader_cluster::router::Router;
 use ringleader_cluster::service::{Service, Stored};
-use ringleader_item::capacity::Price;
 use ringleader_item::{
     BatchGet, BatchWrite, BatchedWrite, Consumed, Get, IndexName, Item, KeysAndAttributes,
-    PackedItem, Refusal, ReturnCapacity, TableName, Units,
+    PackedItem, Price, Refusal, ReturnCapacity, TableName, Units,
 };
 use ringleader_protocols::admission::Cause;
 use ringleader_table::check_batch;

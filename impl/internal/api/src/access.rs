@@ -81,7 +81,6 @@ macro_rules! capacity_of {
 impl Request {
     /// Returns the parts of this request that read or write items, in the request's order. A request about a table's
     /// definition has none. The iterator allocates nothing, because every request passes here.
-    #[doc(hidden)]
     pub fn accesses(&self) -> impl Iterator<Item = ItemAccess<'_>> {
         let (mut single, mut batch_reads, mut batch_writes) = (None, None, None);
         let (mut gets, mut parts) = (&[][..], &[][..]);
@@ -126,21 +125,18 @@ impl Request {
     }
 
     /// Returns whether the accesses of this request take effect together or not at all.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_transaction(&self) -> bool {
         matches!(self, Self::TransactGetItems(_) | Self::TransactWriteItems(_))
     }
 
     /// Returns how much the answer is to say about the consumed capacity, or `None` if the request accesses no items.
-    #[doc(hidden)]
     #[must_use]
     pub fn capacity(&self) -> Option<ReturnCapacity> {
         capacity_of!(self).copied()
     }
 
     /// Does the same as [`Self::capacity`] for a caller that changes the value.
-    #[doc(hidden)]
     pub fn capacity_mut(&mut self) -> Option<&mut ReturnCapacity> {
         capacity_of!(self)
     }
@@ -148,7 +144,6 @@ impl Request {
 
 impl Call {
     /// Returns the tables whose items this call reads or writes, sorted and each once.
-    #[doc(hidden)]
     #[must_use]
     pub fn accessed_tables(&self) -> Vec<TableName> {
         let mut tables: Vec<_> = match self {
@@ -171,7 +166,6 @@ impl Call {
     }
 
     /// Returns whether this is an operation on items.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_on_items(&self) -> bool {
         match self {

@@ -62,7 +62,6 @@ pub enum Call {
         error: ApiError,
     },
     /// Add or remove replicas of a global table.
-    #[doc(hidden)]
     Replicas(crate::replicas::ReplicaUpdates),
 }
 

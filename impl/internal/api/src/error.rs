@@ -8,9 +8,9 @@ use crate::output::{push_item, push_list, push_text};
 use crate::place::Place;
 use crate::throttling::Throttled;
 use ringleader_item::allowance::Exceeded;
-use ringleader_item::key::KeyError;
 use ringleader_item::{
-    CancellationReason, PackedItem, Refusal, Rejection, TableChangeError, TableName, UpdateError,
+    CancellationReason, KeyError, PackedItem, Refusal, Rejection, TableChangeError, TableName,
+    UpdateError,
 };
 use std::fmt;
 
@@ -131,7 +131,6 @@ impl ApiError {
 
     /// Rewords the error for a `BatchWriteItem`, which reports an invalid key in a put with the
     /// same message as in a delete.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_batch_write(self) -> Self {
         let fault = self

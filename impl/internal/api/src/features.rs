@@ -83,7 +83,6 @@ impl FeatureRequest {
     /// Returns the request's body, if it is about backups, exports or imports. The body satisfies
     /// the constraints of its operation. A server that has these features handles the request
     /// itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn backup_body(&self) -> Option<&[u8]> {
         self.backup_body.as_deref()
@@ -91,14 +90,12 @@ impl FeatureRequest {
 
     /// Returns the request, if it is about a resource policy. A server that has this feature
     /// handles the request itself.
-    #[doc(hidden)]
     #[must_use]
     pub fn policy(&self) -> Option<&PolicyRequest> {
         self.policy.as_deref()
     }
 
     /// The index that the request names.
-    #[doc(hidden)]
     #[must_use]
     pub fn index(&self) -> Option<&str> {
         self.index.as_deref()

@@ -14,7 +14,7 @@
 //! |---|---|
 //! | `output` | writing JSON: strings, lists, objects and items |
 //! | `place` | the region and the account in resource names |
-//! | [`error`] | every error response, with type, status and message |
+//! | `error` | every error response, with type, status and message |
 //! | `leniency` | where `DynamoDB` Local behaves differently from the service |
 //! | `json` | the JSON tree of a request, borrowed from its bytes |
 //! | `fields` | typed access to a request's members |
@@ -24,7 +24,7 @@
 //! | `value` | attribute values from JSON |
 //! | `expression` | conditions, key conditions, projections, updates: tokens, placeholders, parsers |
 //! | `expansion` | the bound on what placeholders expand to |
-//! | [`request`] | one file per operation |
+//! | `request` | one file per operation |
 //! | `call` | the parser for each operation, and every supported request as one type |
 //! | `wording` | the messages that AWS has changed since May 2026 |
 //! | [`partiql`] | statements, compiled to the operations above |
@@ -41,12 +41,11 @@
 
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod access;
 pub mod answer;
 mod call;
 mod constraint;
-pub mod error;
+mod error;
 mod expansion;
 mod expression;
 mod features;
@@ -54,23 +53,17 @@ mod fields;
 pub mod header;
 pub mod insights;
 mod json;
-#[doc(hidden)]
 pub mod leniency;
-#[doc(hidden)]
 pub mod lines;
 pub mod native;
 mod output;
 pub mod partiql;
 mod place;
-#[doc(hidden)]
 pub mod regions;
-#[doc(hidden)]
 pub mod replicas;
-pub mod request;
+mod request;
 mod rules;
-#[doc(hidden)]
 pub mod security;
-#[doc(hidden)]
 pub mod session;
 mod shape;
 pub mod streams;

@@ -120,11 +120,9 @@ pub enum NativeAnswer<Stored = PackedItem> {
 
 /// The variant index that marks a [`NativeRequest`] or a [`NativeAnswer`] as wrapped with a session
 /// token.
-#[doc(hidden)]
 pub const IN_SESSION: u32 = 256;
 
 /// A request or an answer with a session token.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct InSession<T> {

@@ -3,8 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ringleader_item::packed::{Container, PackedSink, Scalar};
-use ringleader_item::{AttributeValue, Item, Number, PackedItem};
+use ringleader_item::{AttributeValue, Container, Item, Number, PackedItem, PackedSink, Scalar};
 use std::fmt::Write as _;
 
 /// Appends an item as JSON.

@@ -48,7 +48,6 @@ pub trait Backend {
 
     /// Executes the read for one or more `SELECT` statements. The request asks for whole items, so
     /// `named` lists the attributes that each statement actually uses.
-    #[doc(hidden)]
     fn select(
         &self,
         request: Request,
@@ -66,7 +65,6 @@ pub trait Backend {
 }
 
 /// The top-level attributes that a `SELECT` names.
-#[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Named {
@@ -113,7 +111,6 @@ struct Bound {
 
 impl Statements {
     /// Returns each statement's action as named in policies, with its table and index.
-    #[doc(hidden)]
     #[must_use]
     pub fn actions(&self) -> Vec<(&'static str, TableName, Option<IndexName>)> {
         let action = |Bound { statement, .. }: &Bound| {
@@ -135,7 +132,7 @@ impl Statements {
 
     /// The operation's name.
     #[must_use]
-    pub fn operation(&self) -> &'static str {
+    pub(crate) fn operation(&self) -> &'static str {
         match self.kind {
             Kind::Single { .. } => "ExecuteStatement",
             Kind::Batch(_) => "BatchExecuteStatement",

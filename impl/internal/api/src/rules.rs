@@ -5,8 +5,9 @@
 
 use crate::ApiError;
 use ringleader_item::limits::{ITEM_SIZE_MAX, NESTING_MAX, PATH_LENGTH_MAX};
-use ringleader_item::packed::{Container, PackedSink, Scalar};
-use ringleader_item::{AttributeValue, PackedItem, Path, PathElement, UpdateError};
+use ringleader_item::{
+    AttributeValue, Container, PackedItem, PackedSink, Path, PathElement, Scalar, UpdateError,
+};
 
 /// The longest name of an attribute, or of an entry of a map, in bytes.
 pub(crate) const NAME_SIZE_MAX: usize = 65_535;

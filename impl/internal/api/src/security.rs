@@ -4,8 +4,7 @@ use crate::ApiError;
 use crate::fields::Fields;
 use crate::output::{Members, push_object};
 use crate::streams::{label_text, stream_named};
-use ringleader_item::options::{Security, SecurityChange};
-use ringleader_item::{TableChange, TableName};
+use ringleader_item::{Security, SecurityChange, TableChange, TableName};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The suffix of the ARN that represents the nodes' master keys.

@@ -34,7 +34,7 @@ const VERSION: u8 = 1;
 const POSITION_BYTES: usize = 64;
 
 /// The maximum length of an encoded token.
-pub const LENGTH_MAX: usize = ((21 + POSITIONS_MAX * POSITION_BYTES) * 4).div_ceil(3);
+pub(crate) const LENGTH_MAX: usize = ((21 + POSITIONS_MAX * POSITION_BYTES) * 4).div_ceil(3);
 
 /// Encodes a token of the given cluster as text.
 #[must_use]

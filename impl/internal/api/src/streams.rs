@@ -12,7 +12,7 @@ mod request;
 
 pub use answer::{encode_iterator, encode_records, encode_stream, encode_streams};
 pub(crate) use names::label_text;
-pub use names::{ITERATOR_LIFETIME_MS, SequenceNumber, ShardIterator, StreamName, shard_text};
+pub use names::{SequenceNumber, ShardIterator, StreamName};
 pub(crate) use request::translate;
 
 use ringleader_item::TableName;

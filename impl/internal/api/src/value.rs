@@ -10,8 +10,7 @@ use crate::json::Json;
 use crate::rules;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ringleader_item::number::NumberError;
-use ringleader_item::{AttributeValue, Item, Number, allowance};
+use ringleader_item::{AttributeValue, Item, Number, NumberError, allowance};
 use std::collections::{BTreeMap, BTreeSet};
 
 const VALUE_TYPE: &str = "com.amazonaws.dynamodb.v20120810.AttributeValue";

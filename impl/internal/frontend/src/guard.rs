@@ -7,8 +7,7 @@ use super::state::{Context, Server};
 use ringleader_access::need;
 use ringleader_api::{ApiError, Call, ErrorKind, Request};
 use ringleader_cluster::router::Consistency;
-use ringleader_item::TableName;
-use ringleader_item::options::SecurityChange;
+use ringleader_item::{SecurityChange, TableName};
 use ringleader_system::workers;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 //! encoding.
 
 use ringleader_api::answer::encode_stored;
-use ringleader_api::{Answer, ApiError, ErrorKind, Place, Written};
+use ringleader_api::{Answer, ApiError, ErrorKind, Written};
 use ringleader_cluster::router::size;
 use ringleader_cluster::service::{self, Stored};
 use ringleader_system::workers;

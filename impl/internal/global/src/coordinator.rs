@@ -10,7 +10,7 @@ use ringleader_cluster::clock::{expiry_ms, unix_ms};
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::router::encoding::not_understood;
 use ringleader_cluster::service::notices::Condition;
-use ringleader_item::options::{Replication, Setting};
+use ringleader_item::{Replication, Setting};
 use ringleader_protocols::global::coordinator::{Call, Doubt, Duty, End, Next, Reply, Turn};
 use ringleader_protocols::global::{MemberId, Removal, State};
 use ringleader_system::paced_timeout;

@@ -3,8 +3,7 @@
 
 use super::{Forwarded, Petition};
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_item::TableName;
-use ringleader_item::options::Replication;
+use ringleader_item::{Replication, TableName};
 use ringleader_protocols::global::{MemberId, Progress};
 use ringleader_protocols::history::Acquaintance;
 use ringleader_table::check::{Extra, Held, Row};

@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 pub const VERSION_2_TAG: u8 = 0x82;
 
 /// The first byte of a version 3 command or query.
-pub const VERSION_3_TAG: u8 = 0x83;
+pub(crate) const VERSION_3_TAG: u8 = 0x83;
 
 /// The first byte of a version 3 query that also asks for the replica's positions in some tables.
 /// It never appears in the log, so it needs no feature level. An earlier release simply answers
@@ -31,7 +31,7 @@ pub(crate) const POSITIONED_TAG: u8 = 0x86;
 const HELD_GAP_TAG: u8 = 0x87;
 
 /// A command that has no effect and is valid at every feature level.
-pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
+pub(crate) const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
 
 /// Why a request cannot be sent.
 #[derive(Debug, thiserror::Error)]
@@ -171,7 +171,6 @@ pub fn encode_read(read: &Read, level: FeatureLevel) -> Result<Bytes, EncodeErro
 ///
 /// # Errors
 /// When it is too long.
-#[doc(hidden)]
 pub fn encode_positioned_read(read: &Read, tables: &[TableName]) -> Result<Bytes, EncodeError> {
     Ok(encode(&(POSITIONED_TAG, tables, v3::Read::from(read.clone())))?)
 }
@@ -240,7 +239,6 @@ pub fn decode_found(bytes: &[u8]) -> Result<Found, NoResult> {
 ///
 /// # Errors
 /// As [`decode_found`].
-#[doc(hidden)]
 pub fn decode_positioned(bytes: &[u8]) -> Result<(Found, Vec<Option<Position>>), NoResult> {
     match codec::decode(bytes, ANSWER_LENGTH_MAX) {
         Ok(ReadAnswer::Found(found)) => Ok(((*found).into(), Vec::new())),

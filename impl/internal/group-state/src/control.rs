@@ -62,7 +62,6 @@ pub fn initial_config_entry(
 }
 
 /// Encodes a partition operation as a log entry.
-#[doc(hidden)]
 pub fn partition_entry(
     operation: partition::Operation,
     unix_ms: u64,

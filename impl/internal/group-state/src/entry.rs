@@ -29,7 +29,6 @@ pub enum ReadAnswer {
     FoundV3(Box<v3::Found>),
     /// The result of a version 3 query, with the replica's position in each table that the query
     /// named.
-    #[doc(hidden)]
     Positioned(Box<v3::Found>, Vec<Option<Position>>),
 }
 

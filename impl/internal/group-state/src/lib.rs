@@ -27,7 +27,6 @@ pub mod codec;
 pub mod control;
 mod entry;
 mod replicated;
-#[doc(hidden)]
 pub mod restore;
 pub mod routed;
 mod schedule;

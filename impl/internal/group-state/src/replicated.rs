@@ -43,7 +43,7 @@ impl NodeState {
 impl<E: Engine> TableState<E> {
     /// Wraps `tables` as a replica's state. Snapshots are sent in parts of about
     /// `snapshot_part_bytes`.
-    pub fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
+    pub(crate) fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
         Self { tables, snapshot_part_bytes, view_id: None, schedule: None }
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Bytes of an item that one write unit pays for.
-pub const WRITE_UNIT_BYTES: usize = 1_024;
+pub(crate) const WRITE_UNIT_BYTES: usize = 1_024;
 /// Bytes of items that one read unit pays for.
 pub const READ_UNIT_BYTES: usize = 4_096;
 

@@ -3,18 +3,18 @@
 /// Largest item, names and values together, in bytes.
 pub const ITEM_SIZE_MAX: usize = 409_600;
 /// Largest partition key value in bytes.
-pub const PARTITION_KEY_SIZE_MAX: usize = 2_048;
+pub(crate) const PARTITION_KEY_SIZE_MAX: usize = 2_048;
 /// Largest sort key value in bytes.
 pub const SORT_KEY_SIZE_MAX: usize = 1_024;
 /// Maximum nesting depth of an attribute. Each list or map counts as one level, and so does the
 /// innermost value.
 pub const NESTING_MAX: usize = 32;
 /// Significant digits of a number.
-pub const DIGITS_MAX: u32 = 38;
+pub(crate) const DIGITS_MAX: u32 = 38;
 /// Decimal exponent of the first digit of the largest number, 9.99..e125.
-pub const MAGNITUDE_MAX: i64 = 125;
+pub(crate) const MAGNITUDE_MAX: i64 = 125;
 /// Decimal exponent of the first digit of the smallest number, 1e-130.
-pub const MAGNITUDE_MIN: i64 = -130;
+pub(crate) const MAGNITUDE_MIN: i64 = -130;
 /// Longest expression text in bytes.
 pub const EXPRESSION_SIZE_MAX: usize = 4_096;
 /// Maximum total size in bytes of an expression's placeholders and the names and values they stand
@@ -23,18 +23,18 @@ pub const SUBSTITUTIONS_SIZE_MAX: usize = 2 * 1_048_576;
 /// Operators and functions in one expression, at most.
 pub const OPERATORS_MAX: usize = 300;
 /// Maximum number of steps in a condition program. Each operator and each function is one step.
-pub const CONDITION_STEPS_MAX: usize = OPERATORS_MAX;
+pub(crate) const CONDITION_STEPS_MAX: usize = OPERATORS_MAX;
 /// Operands of one IN, at most.
 pub const IN_OPERANDS_MAX: usize = 100;
 /// Names and indexes in one document path, at most.
 pub const PATH_LENGTH_MAX: usize = NESTING_MAX;
 /// Maximum number of paths in one projection or update. Each path takes at least two bytes of the
 /// expression. The same limit applies to a legacy list of attributes.
-pub const PATHS_MAX: usize = EXPRESSION_SIZE_MAX / 2;
+pub(crate) const PATHS_MAX: usize = EXPRESSION_SIZE_MAX / 2;
 /// Bytes of items that one page of a query or a scan looks at, before filter and projection.
 pub const PAGE_SIZE_MAX: usize = 1_048_576;
 /// Segments of a parallel scan, at most.
-pub const SEGMENTS_MAX: u32 = 1_000_000;
+pub(crate) const SEGMENTS_MAX: u32 = 1_000_000;
 /// Keys in one batch of reads, over all tables.
 pub const BATCH_GET_MAX: usize = 100;
 /// Bytes of items in the answer to one batch of reads.
@@ -62,9 +62,9 @@ pub const STRUCTURE_SIZE_MAX: usize = 768 * 1_024;
 /// use of a placeholder that holds a list of 80,000 maps, which is as large as an item.
 pub const HTTP_STRUCTURE_SIZE_MAX: usize = 512 * 1_048_576;
 /// Shortest table name.
-pub const TABLE_NAME_LENGTH_MIN: usize = 3;
+pub(crate) const TABLE_NAME_LENGTH_MIN: usize = 3;
 /// Longest table name.
-pub const TABLE_NAME_LENGTH_MAX: usize = 255;
+pub(crate) const TABLE_NAME_LENGTH_MAX: usize = 255;
 
 // The order-preserving key form of a number has one byte for the magnitude.
 const _: () = assert!(MAGNITUDE_MAX - MAGNITUDE_MIN == 255);

@@ -7,9 +7,7 @@ mod replication;
 mod security;
 mod wire;
 
-#[doc(hidden)]
 pub use replication::{Replication, Setting};
-#[doc(hidden)]
 pub use security::{Security, SecurityChange};
 
 use crate::{
@@ -46,23 +44,18 @@ pub struct TableOptions {
     /// The global indexes that were added after the table was partitioned.
     pub added_indexes: BTreeMap<IndexName, AddedIndex>,
     /// Where the first items came from, if the table was restored or imported.
-    #[doc(hidden)]
     pub origin: Option<Box<Origin>>,
     /// The table's resource policies and encryption setting.
-    #[doc(hidden)]
     pub security: Security,
     /// The table's replicas in other regions, if it is a global table.
-    #[doc(hidden)]
     pub replication: Option<Box<Replication>>,
     /// Orders this table among all tables that have had the same name. The command that creates a
     /// table specifies only the era, and the home group chooses the number. Requires feature
     /// level 8.
-    #[doc(hidden)]
     pub generation: Option<Generation>,
 }
 
 /// The source of a restored or imported table.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Origin {
@@ -236,7 +229,6 @@ pub struct TableChange {
     /// The change to the stream, if any.
     pub stream: Option<StreamChange>,
     /// The change to the encryption setting or to a resource policy, if any.
-    #[doc(hidden)]
     pub security: Option<SecurityChange>,
 }
 
@@ -256,7 +248,6 @@ impl From<UpdateTable> for TableChange {
 
 impl TableChange {
     /// A request that changes nothing yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(table: crate::TableName) -> Self {
         UpdateTable {

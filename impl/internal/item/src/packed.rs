@@ -37,7 +37,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The version of the form described above.
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
 const TAG_S: u8 = 0;
 const TAG_N: u8 = 1;

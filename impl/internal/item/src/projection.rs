@@ -68,7 +68,7 @@ pub fn first_clash(paths: &[Path]) -> Option<(&Path, &Path, ProjectionError)> {
 
 /// Returns whether two paths overlap or conflict, or `None` if they are independent.
 #[must_use]
-pub fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
+pub(crate) fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
     if left.root != right.root {
         return None;
     }
@@ -120,7 +120,7 @@ impl Projection {
 
     /// The wanted parts of an item.
     #[must_use]
-    pub fn apply(&self, item: &Item) -> Item {
+    pub(crate) fn apply(&self, item: &Item) -> Item {
         let keep = |(name, part): (&String, &Part)| Some((name.clone(), part.of(item.get(name)?)?));
         if self.parts.len() <= item.len() {
             return self.parts.iter().filter_map(keep).collect();

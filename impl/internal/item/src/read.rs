@@ -290,7 +290,7 @@ impl KeyRange {
 
     /// The range of the keys of a table, see [`crate::Key::as_bytes`].
     #[must_use]
-    pub fn in_table(&self) -> StoreRange {
+    pub(crate) fn in_table(&self) -> StoreRange {
         let at = |sort: &[u8]| {
             let mut bytes = Vec::new();
             push_partition(&mut bytes, &self.partition);

@@ -22,7 +22,7 @@ pub enum StreamView {
 
 impl StreamView {
     /// Every view.
-    pub const ALL: [Self; 4] =
+    pub(crate) const ALL: [Self; 4] =
         [Self::KeysOnly, Self::NewImage, Self::OldImage, Self::NewAndOldImages];
 
     /// Returns the view's `StreamViewType` name.

@@ -318,7 +318,7 @@ impl UpdateProgram {
     ///
     /// # Errors
     /// In the same cases as `apply`.
-    pub fn apply_under(
+    pub(crate) fn apply_under(
         &self,
         semantics: Semantics,
         before: Option<&Item>,

@@ -35,13 +35,10 @@
 #![forbid(unsafe_code)]
 
 mod background;
-#[doc(hidden)]
 pub mod backup;
 mod catalog;
 pub mod changes;
-#[doc(hidden)]
 pub mod check;
-#[doc(hidden)]
 pub mod global;
 mod index;
 mod item;

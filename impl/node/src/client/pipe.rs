@@ -45,7 +45,6 @@ impl Pipe {
     /// # Errors
     /// Returns the command if the node cannot accept it now. In that case, no outcome is reported
     /// for `number`.
-    #[doc(hidden)]
     pub fn try_write_to(&self, to: &Handle, number: u64, command: Command) -> Result<(), Command> {
         self.try_send(&to.route, number, command)
     }

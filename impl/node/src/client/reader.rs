@@ -39,7 +39,6 @@ impl<S: ReplicatedState> Reader<S> {
     }
 
     /// Returns the term in which this replica leads, if its lease lets it answer a strong read alone now.
-    #[doc(hidden)]
     #[must_use]
     pub fn leased_term(&self) -> Option<Term> {
         self.local.with_replica(self.group, |it| {

@@ -24,7 +24,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// The current problems with a node's disk and links.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Impairments {

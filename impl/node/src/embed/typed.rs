@@ -52,7 +52,6 @@ pub trait Types<M> {
     /// Returns the application version that a command requires.
     fn required_version(command: &Self::Command) -> u64;
 
-    #[doc(hidden)]
     fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError>;
 }
 

@@ -89,14 +89,12 @@ impl Cluster {
     }
 
     /// Replaces the secret for new connections. Peers may also have one of the `accepted` secrets.
-    #[doc(hidden)]
     pub fn set_secrets(&self, own: &[u8], accepted: &[Vec<u8>]) {
         let all = [own].into_iter().chain(accepted.iter().map(Vec::as_slice));
         self.0.secrets.replace(all.map(key).collect());
     }
 
     /// Replaces the certificate and the authority for new connections.
-    #[doc(hidden)]
     pub fn set_tls(&self, tls: PeerTls) {
         self.0.tls.replace(Some(tls));
     }

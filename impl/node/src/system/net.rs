@@ -114,7 +114,7 @@ impl Stream {
     ///
     /// # Errors
     /// When the host is unknown or does not accept the connection.
-    pub async fn connect(address: &str, user_timeout: Option<Duration>) -> io::Result<Self> {
+    pub(crate) async fn connect(address: &str, user_timeout: Option<Duration>) -> io::Result<Self> {
         if let Some(system) = simulated() {
             return Ok(Self(Simulated(system.connect(address, user_timeout).await?)));
         }

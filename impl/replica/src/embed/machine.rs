@@ -98,7 +98,6 @@ pub(super) type Source<'a> = dyn FnMut(&mut Apply<'_>) -> Result<u64, BoxError> 
 pub struct Batch<'a>(&'a mut Source<'a>);
 
 impl<'a> Batch<'a> {
-    #[doc(hidden)]
     pub fn new(source: &'a mut Source<'a>) -> Self {
         Self(source)
     }

@@ -25,7 +25,6 @@
 //! | `on_disk` | the adapter for a machine with its own storage, and the transfer of its snapshots |
 
 mod application;
-#[doc(hidden)]
 pub mod backup;
 mod bookkeeping;
 mod bridge;
@@ -40,26 +39,16 @@ mod shape;
 mod state;
 pub mod typed;
 
-#[doc(hidden)]
 pub use application::{Application, EmbeddedState, InMemory, Place};
-#[doc(hidden)]
 pub use bookkeeping::{Bookkeeping, Limits};
-#[doc(hidden)]
 pub use bridge::Bridge;
-#[doc(hidden)]
 pub use caller::{Call, Caller};
-#[doc(hidden)]
 pub use encoding::{ANSWERS_BYTES_MAX, BYTES_MAX, CommandId, Commands, Items, Request, Response};
-#[doc(hidden)]
 pub use identity::{Lineage, Origin};
-#[doc(hidden)]
 pub use machine::guarded;
 pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};
-#[doc(hidden)]
 pub use members::{Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
-#[doc(hidden)]
 pub use on_disk::{Job, OnDisk, Workers};
-#[doc(hidden)]
 pub use state::Embedded;
 
 use ringleader_core::group::{Config, Timing};
@@ -68,12 +57,10 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_protocols::host::GroupId;
 
 /// The only Raft group of an embedded cluster. A member's replica id equals its node id.
-#[doc(hidden)]
 pub const GROUP: GroupId = GroupId(0);
 
 /// Returns the Raft settings that the server uses, with one tick per microsecond. Leader leases are
 /// off, so reads are linearizable however the clocks behave.
-#[doc(hidden)]
 #[must_use]
 pub fn group_config(id: ReplicaId, founders: ReplicaSet, election_timeout: Tick) -> Config {
     Config {

@@ -146,7 +146,6 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, BoxError> {
 /// # Errors
 /// When the value's `Serialize` fails, the value is nested too deeply, its encoding cannot be
 /// decoded, or one of its `Some`s would be decoded as `None`.
-#[doc(hidden)]
 pub fn encode_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, BoxError> {
     encode_within(value, DEPTH_MAX, decode)
 }
@@ -226,7 +225,6 @@ fn output<T: Serialize + DeserializeOwned>(result: Result<T, BoxError>) -> Vec<u
 ///
 /// # Errors
 /// When the machine could not decode the query or encode the value, or the bytes hold no value of this type.
-#[doc(hidden)]
 pub fn decode_output<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, BoxError> {
     match bytes {
         [VALUE, value @ ..] => decode(value),

@@ -84,7 +84,6 @@ fn write_entry(
 
 /// Writes a tombstone for a home group, so that a configured node with a new store does not start
 /// its initial replica of that group (`REGISTRY-1`).
-#[doc(hidden)]
 pub fn give_up_configured(store: &Store, home: GroupId) -> Result<(), StateError> {
     write_entry(store, home, home.0, &Registered::Tombstone(0))
 }
@@ -170,7 +169,6 @@ impl<S: ReplicatedState> Host<S> {
 
     /// Restarts a group with an empty state. See [`Registry::recreate`]. Does nothing if a replica
     /// of the group is already about to start.
-    #[doc(hidden)]
     pub fn recreate(&mut self, now: Now, group: GroupId, version: u64) -> Result<(), StateError> {
         let Some(store) = self.store.clone() else { return Ok(()) };
         if self.lifecycle.unstarted.contains_key(&group)
@@ -206,7 +204,6 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     /// Returns whether a new replica or peer list is waiting to become durable.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_registry_changing(&self) -> bool {
         !self.lifecycle.due.is_empty()

@@ -59,12 +59,9 @@ mod start;
 mod window;
 
 pub use action::{Done, HostAction, Task, TaskKind};
-#[doc(hidden)]
 pub use lifecycle::give_up_configured;
-#[doc(hidden)]
 pub use recovery::WriteFilter;
 pub use ringleader_protocols::host::AssignRefusal;
-#[doc(hidden)]
 pub use start::PROBES;
 pub use start::{HostConfig, JOURNALS, Opener, States};
 

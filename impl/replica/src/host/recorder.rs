@@ -65,7 +65,6 @@ impl Recorder {
 
 impl<S: ReplicatedState> Host<S> {
     /// Begins a full flight recording, and returns its first turn. The host must have had no input yet.
-    #[doc(hidden)]
     pub fn begin_recording(&mut self) -> Turn {
         let recorder = self.recorder.insert(Box::default());
         for (group, hosted) in &self.replicas {
@@ -76,13 +75,11 @@ impl<S: ReplicatedState> Host<S> {
 
     /// Takes the events recorded since the last call. The driver must store them before it carries
     /// out the actions that they describe.
-    #[doc(hidden)]
     pub fn take_recorded(&mut self) -> Turn {
         self.recorder.as_mut().map(|it| std::mem::take(&mut it.turn)).unwrap_or_default()
     }
 
     /// Ends the recording.
-    #[doc(hidden)]
     pub fn end_recording(&mut self) {
         self.recorder = None;
     }

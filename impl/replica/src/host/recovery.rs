@@ -11,10 +11,8 @@ use ringleader_protocols::recovery::{Force, Survivor};
 use ringleader_wire::Command;
 
 /// A predicate that decides whether a group may accept a write during a recovery.
-#[doc(hidden)]
 pub type WriteFilter = Box<dyn Fn(GroupId, &Command) -> bool>;
 
-#[doc(hidden)]
 impl<S: ReplicatedState> Host<S> {
     /// Begins a recovery with the given write filter, or ends the recovery if `filter` is `None`.
     pub fn set_recovering(&mut self, filter: Option<WriteFilter>) {

@@ -6,7 +6,6 @@ use crate::state::{ReplicatedState, StateError};
 use ringleader_protocols::host::sleep::Sleep;
 use ringleader_protocols::host::{GroupId, PeerId};
 
-#[doc(hidden)]
 impl<S: ReplicatedState> Host<S> {
     /// Sets a group's permanent learners. Learners that are not in the replica's peer list are
     /// ignored, and a leader forgets all learners when it steps down, so the driver must repeat

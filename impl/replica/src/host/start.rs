@@ -25,7 +25,6 @@ pub const JOURNALS: Range<u64> = 64..128;
 
 /// The stream of the probe records that a driver writes to measure an idle disk. These records are
 /// never read.
-#[doc(hidden)]
 pub const PROBES: u64 = 1 << 62;
 
 /// A function that opens the state machine of a group's replica on its view of the store. For a

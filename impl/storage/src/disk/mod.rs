@@ -25,11 +25,10 @@ use crate::encryption::Key;
 
 pub use directory::DirectoryDisk;
 pub use faulty::{DiskFaults, DiskSetting, DiskToll, FaultyDisk};
-#[doc(hidden)]
 pub use keyed::with_key;
-#[doc(hidden)]
 pub use platform::sync_all;
-pub use simulated::{Fault, Image, Loss, SECTOR_LENGTH, SimulatedDisk};
+pub(crate) use simulated::SECTOR_LENGTH;
+pub use simulated::{Fault, Image, Loss, SimulatedDisk};
 pub(crate) use volume::is_out_of_space;
 pub use volume::{DiskSpace, Volume};
 
@@ -73,7 +72,6 @@ pub trait Disk: Debug + Send + Sync {
 
     /// Returns the data key with which a log or a store on this disk encrypts its files, if there
     /// is one.
-    #[doc(hidden)]
     fn key(&self) -> Option<&Key> {
         None
     }

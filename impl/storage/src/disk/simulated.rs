@@ -24,7 +24,7 @@ use super::{Disk, DiskFile, DiskSpace};
 mod contents;
 
 /// The unit that a power loss keeps or loses as a whole.
-pub const SECTOR_LENGTH: usize = 512;
+pub(crate) const SECTOR_LENGTH: usize = 512;
 
 /// The maximum number of independent choices for [`SimulatedDisk::images`], which panics above it.
 /// More than 2^20 images would be too many to test.

@@ -32,7 +32,6 @@ impl Volume {
 
     /// Makes the volume report the size and free space of a simulated disk. The LSM tree cannot use
     /// such a volume.
-    #[doc(hidden)]
     #[must_use]
     pub fn on(self, disk: SimulatedDisk) -> Self {
         Self { simulated: Some(disk), ..self }
@@ -47,7 +46,7 @@ impl Volume {
 
     /// Returns the directory.
     #[must_use]
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.directory
     }
 

@@ -15,7 +15,7 @@ thread_local! {
 /// The first line of the panic message.
 ///
 /// Anything that `work` was changing may be inconsistent after a panic, and must not be used again.
-pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     static QUIET: Once = Once::new();
     QUIET.call_once(|| {
         let report = panic::take_hook();
@@ -32,7 +32,6 @@ pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 }
 
 /// Returns whether a panic on this thread would be caught by [`caught`].
-#[doc(hidden)]
 #[must_use]
 pub fn is_catching() -> bool {
     CATCHING.get()

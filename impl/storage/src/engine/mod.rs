@@ -42,13 +42,13 @@ pub(crate) mod snapshot;
 
 use std::ops::Bound;
 
-pub use caught::{caught, is_catching};
+pub(crate) use caught::caught;
+pub use caught::is_catching;
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
 
 /// The work that an engine has done for reads since it was opened. The difference between two
 /// readings is the cost of the reads in between, independent of the computer's speed.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Effort {
@@ -210,7 +210,6 @@ pub trait Engine {
     ///
     /// # Errors
     /// When the call is pending.
-    #[doc(hidden)]
     fn gathering<T>(
         &self,
         _is_entry: bool,
@@ -220,7 +219,6 @@ pub trait Engine {
     }
 
     /// Returns the work of all reads so far. An engine that does not count it returns zeros.
-    #[doc(hidden)]
     fn effort(&self) -> Effort {
         Effort::default()
     }

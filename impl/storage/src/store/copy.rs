@@ -20,7 +20,6 @@ impl Store {
     ///
     /// # Errors
     /// When this store is damaged, or a disk fails or is full.
-    #[doc(hidden)]
     pub fn copy_encrypted(
         &self,
         file: &Arc<dyn DiskFile>,

@@ -93,11 +93,9 @@ pub const FORMAT_VERSION: u64 = 3;
 pub const BTREE_FILE: &str = "store.btree";
 
 /// The file name of a flat store, which has no storage engine.
-#[doc(hidden)]
 pub const FLAT_FILE: &str = "store.flat";
 
 /// The file name of a B-tree store on a disk with an encryption key.
-#[doc(hidden)]
 pub const ENCRYPTED_FILE: &str = "store.encrypted";
 
 /// The name of the directory of an LSM store.
@@ -173,7 +171,6 @@ impl Store {
     ///
     /// # Errors
     /// When the file is damaged, has a later version, or cannot be read or written.
-    #[doc(hidden)]
     pub fn open_flat(disk: &Arc<dyn Disk>, options: StoreOptions) -> Result<Self> {
         Self::open(options, |initial| Flat::open(disk, initial))
     }

@@ -68,12 +68,10 @@ mod writer;
 
 use std::fmt;
 
-#[doc(hidden)]
 pub use conversion::encrypt_log;
 pub use error::{Damage, OpenError, ReadError, WriteError};
 pub use reader::{Record, Records, WalReader};
 pub use recovery::{Cut, Recovered};
-#[doc(hidden)]
 pub use traffic::{Traffic, TrafficCounters};
 pub use trimmer::WalTrimmer;
 pub use writer::Wal;
@@ -85,7 +83,7 @@ const BLOCK: usize = 4096;
 
 /// The maximum payload length of one record. It exceeds the 7 MiB that a frame between nodes may
 /// carry. A segment must have room for one such record: see [`Options::segment_length`].
-pub const PAYLOAD_LENGTH_MAX: usize = 8 << 20;
+pub(crate) const PAYLOAD_LENGTH_MAX: usize = 8 << 20;
 
 /// A byte position in the log. It identifies a record and defines the order of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -117,7 +115,7 @@ impl Options {
 
     /// Returns the longest payload that `append` accepts under these options.
     #[must_use]
-    pub fn payload_length_max(&self) -> usize {
+    pub(crate) fn payload_length_max(&self) -> usize {
         let room = self.segment_length - files::SEGMENT_HEADER_LENGTH - 2 * record::HEADER_LENGTH;
         usize::try_from(room).map_or(PAYLOAD_LENGTH_MAX, |room| room.min(PAYLOAD_LENGTH_MAX))
     }

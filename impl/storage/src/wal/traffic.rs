@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The bytes that a log has written since it was opened.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
@@ -17,7 +16,6 @@ pub struct Traffic {
 
 /// The running totals of a log, which any thread may read. Holding them does not keep the log's
 /// files open.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct TrafficCounters {
     records: AtomicU64,

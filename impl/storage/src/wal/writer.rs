@@ -209,7 +209,6 @@ impl Wal {
     /// payload lengths can be committed without waiting for disk space. This is for an owner that
     /// can neither start a thread nor wait for space. Any failure other than a full disk is left
     /// for the commit to report.
-    #[doc(hidden)]
     pub fn prepare_for(&mut self, lengths: impl Iterator<Item = usize>) -> bool {
         let (_, offset) = files::locate(&self.shared.options, self.position);
         let end = offset + lengths.map(record::span).sum::<u64>() + BLOCK_LENGTH;
@@ -239,7 +238,6 @@ impl Wal {
     }
 
     /// Returns the counters of the bytes that this log writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn traffic(&self) -> Arc<TrafficCounters> {
         Arc::clone(&self.shared.traffic)

@@ -169,7 +169,7 @@ impl ErrorKind {
 
     /// The HTTP status.
     #[must_use]
-    pub fn status(self) -> u16 {
+    pub(crate) fn status(self) -> u16 {
         match self {
             Self::RequestTooLarge => 413,
             Self::InternalServer => 500,

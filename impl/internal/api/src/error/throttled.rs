@@ -34,7 +34,6 @@ impl ApiError {
     }
 
     /// Whether the request was refused for lack of capacity.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_throttling(&self) -> bool {
         use ErrorKind::{ProvisionedThroughputExceeded, RequestLimitExceeded, Throttling};

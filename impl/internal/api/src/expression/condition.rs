@@ -18,9 +18,10 @@ use super::predicate::report_faults;
 use super::term::{PREDICATES, Term};
 use super::wording::Wrong;
 use crate::ApiError;
-use ringleader_item::condition::size_of_value;
 use ringleader_item::limits::{IN_OPERANDS_MAX, OPERATORS_MAX};
-use ringleader_item::{AttributeValue, Comparator, Condition, Operand, Path, Predicate, Step};
+use ringleader_item::{
+    AttributeValue, Comparator, Condition, Operand, Path, Predicate, Step, size_of_value,
+};
 
 /// Parses a condition. `member` is the parameter's name in error texts.
 pub(crate) fn parse(

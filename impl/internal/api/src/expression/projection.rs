@@ -5,8 +5,7 @@ use super::placeholders::Placeholders;
 use super::wording::Wrong;
 use crate::ApiError;
 use ringleader_item::allowance::NODE_SIZE;
-use ringleader_item::projection::first_clash;
-use ringleader_item::{Path, Projection};
+use ringleader_item::{Path, Projection, first_clash};
 
 /// Parses a projection. `member` is the parameter's name in error texts.
 pub(crate) fn parse(

@@ -18,8 +18,7 @@ use super::term::{PREDICATES, Term};
 use super::wording::Wrong;
 use crate::ApiError;
 use ringleader_item::limits::OPERATORS_MAX;
-use ringleader_item::projection::first_clash;
-use ringleader_item::{Action, AttributeValue, Path, UpdateProgram, ValueStep};
+use ringleader_item::{Action, AttributeValue, Path, UpdateProgram, ValueStep, first_clash};
 
 const MEMBER: &str = "UpdateExpression";
 const CLAUSES: [&str; 4] = ["SET", "REMOVE", "ADD", "DELETE"];

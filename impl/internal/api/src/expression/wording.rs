@@ -3,8 +3,7 @@
 
 use super::cursor::display;
 use crate::output::push_value;
-use ringleader_item::projection::ProjectionError;
-use ringleader_item::{AttributeValue, Path};
+use ringleader_item::{AttributeValue, Path, ProjectionError};
 use std::fmt::{self, Display};
 
 /// What is wrong with an expression.

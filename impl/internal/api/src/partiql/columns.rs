@@ -3,9 +3,9 @@
 use super::condition::{checked, conjunction, operand, wrong_type};
 use super::syntax::Expression;
 use crate::ApiError;
-use ringleader_item::condition::size_of_value;
 use ringleader_item::{
     AttributeValue, Condition, Item, Number, Operand, PackedItem, Path, PathElement, Projection,
+    size_of_value,
 };
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -8,10 +8,10 @@ use super::syntax::Expression;
 use crate::ApiError;
 use crate::expression::condition::{TYPE_NAMES, constant, has_type};
 use crate::expression::key_condition::flipped;
-use ringleader_item::condition::size_of_value;
 use ringleader_item::limits::IN_OPERANDS_MAX;
 use ringleader_item::{
     AttributeValue, Comparator, Condition, Item, KeyAttribute, KeyLayout, Operand, Predicate, Step,
+    size_of_value,
 };
 
 /// Builds a condition from its steps.

@@ -9,12 +9,11 @@ use super::{Backend, Bound, Kind, Statements, select, write};
 use crate::error::push_reason;
 use crate::output::{push_attributes, push_item, push_list, push_object};
 use crate::{Answer, ApiError, ErrorKind, Request};
-use ringleader_item::capacity::{ConsumedKind, Price, Units};
-use ringleader_item::key::KeyError;
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::{
-    CancellationReason, Consumed, Get, Item, PackedItem, Refusal, ReturnCapacity, ReturnMetrics,
-    TableDetails, TableName, TransactGet, TransactPart, TransactWrite,
+    CancellationReason, Consumed, ConsumedKind, Get, Item, KeyError, PackedItem, Price, Refusal,
+    ReturnCapacity, ReturnMetrics, TableDetails, TableName, TransactGet, TransactPart,
+    TransactWrite, Units,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;

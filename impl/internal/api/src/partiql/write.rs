@@ -6,11 +6,10 @@ use super::syntax::{Expression, Verb};
 use crate::request::put_item::pack;
 use crate::request::update_item::check_assigned_size;
 use crate::{ApiError, rules};
-use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Action, AttributeValue, ConditionCheck, Delete, Item, Path, Predicate, Put, ReturnCapacity,
     ReturnMetrics, ReturnOld, ReturnValues, Step, TableDetails, TransactPart, Update,
-    UpdateProgram, ValueStep,
+    UpdateProgram, ValueStep, first_clash,
 };
 
 /// Compiles a statement other than `SELECT` to a write, and returns it with its item's key. The key

@@ -10,9 +10,9 @@ use crate::ApiError;
 use crate::fields::Fields;
 use crate::leniency::refuse_unless_local;
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX, LOCAL_INDEXES_MAX};
-use ringleader_item::options::Security;
 use ringleader_item::{
-    IndexName, IndexOptions, IndexProjection, Stream, StreamChange, TableDefinition, TableOptions,
+    IndexName, IndexOptions, IndexProjection, Security, Stream, StreamChange, TableDefinition,
+    TableOptions,
 };
 
 pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableOptions), ApiError> {

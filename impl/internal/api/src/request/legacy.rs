@@ -183,9 +183,8 @@ pub(super) fn condition(comparisons: Comparisons, or: bool) -> Result<Option<Con
     if steps.is_empty() {
         return Ok(None);
     }
-    let too_long = |error: ringleader_item::condition::ConditionError| {
-        ApiError::validation(format!("{INVALID}{error}"))
-    };
+    let too_long =
+        |error: ringleader_item::ConditionError| ApiError::validation(format!("{INVALID}{error}"));
     Condition::new(steps).map(Some).map_err(too_long)
 }
 

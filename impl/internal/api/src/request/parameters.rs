@@ -7,10 +7,9 @@ use crate::expression::placeholders::Placeholders;
 use crate::expression::{condition, projection};
 use crate::fields::Fields;
 use crate::regions;
-use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Condition, IndexName, Path, Projection, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues,
-    TableName,
+    TableName, first_clash,
 };
 use std::borrow::Cow;
 

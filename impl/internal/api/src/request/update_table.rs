@@ -6,8 +6,9 @@ use crate::fields::Fields;
 use crate::json::Json;
 use crate::replicas::{self, ReplicaUpdates};
 use crate::{ApiError, Call};
-use ringleader_item::options::SecurityChange;
-use ringleader_item::{Capacity, IndexName, IndexOptions, IndexUpdate, TableChange, UpdateTable};
+use ringleader_item::{
+    Capacity, IndexName, IndexOptions, IndexUpdate, SecurityChange, TableChange, UpdateTable,
+};
 
 #[derive(Clone, Copy)]
 enum Verb {

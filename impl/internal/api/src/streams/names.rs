@@ -9,7 +9,7 @@ use ringleader_protocols::keyspace::range::Token;
 use std::fmt;
 
 /// How long an iterator can be used, in milliseconds.
-pub const ITERATOR_LIFETIME_MS: u64 = 15 * 60_000;
+pub(crate) const ITERATOR_LIFETIME_MS: u64 = 15 * 60_000;
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -33,7 +33,7 @@ impl From<&StreamDetails> for StreamName {
 impl StreamName {
     /// Returns the stream's ARN.
     #[must_use]
-    pub fn arn(&self, place: &Place) -> String {
+    pub(crate) fn arn(&self, place: &Place) -> String {
         format!("{}/stream/{}", place.table(&self.table), label_text(self.label))
     }
 
@@ -96,7 +96,7 @@ fn parse_label(text: &str) -> Option<u64> {
 
 /// Formats a shard's `ShardId`. The strings sort in the same order as the ids.
 #[must_use]
-pub fn shard_text(id: ShardId) -> String {
+pub(crate) fn shard_text(id: ShardId) -> String {
     format!("shardId-{:020}-{:032x}", id.opened_unix_ms, id.first.0)
 }
 

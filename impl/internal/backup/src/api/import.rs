@@ -6,8 +6,7 @@ use crate::records::{Job, Kind, Progress, Source, Stage};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_archive::import::{Format, check_header};
 use ringleader_config::archive::Location;
-use ringleader_item::KeySchema;
-use ringleader_item::options::Origin;
+use ringleader_item::{KeySchema, Origin};
 use serde_json::{Value, json};
 
 const PARAMETERS: &str = "TableCreationParameters";

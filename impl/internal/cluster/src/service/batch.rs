@@ -7,11 +7,10 @@ use crate::router::encoding::not_understood;
 use crate::router::size;
 use crate::router::{Consistency, Key, Retries, Router, Target};
 use ringleader_api::{Answer, ApiError, ErrorKind};
-use ringleader_item::key::KeyError;
 use ringleader_item::limits::{BATCH_GET_SIZE_MAX, ITEM_SIZE_MAX};
 use ringleader_item::{
-    BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeysAndAttributes, PackedItem, Refusal,
-    TableName,
+    BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeyError, KeysAndAttributes, PackedItem,
+    Refusal, TableName,
 };
 use ringleader_protocols::host::GroupId;
 use ringleader_system::limits::BATCH_PART_BYTES_MAX;

@@ -14,8 +14,7 @@ use ringleader_api::streams::{
     encode_records, encode_stream, encode_streams,
 };
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_item::stream::RETENTION_MS;
-use ringleader_item::{StreamDetails, TableId, TableName};
+use ringleader_item::{RETENTION_MS, StreamDetails, TableId, TableName};
 use ringleader_protocols::changes::ShardId;
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};

@@ -18,11 +18,10 @@ use crate::group::{Request, Version};
 use crate::program::Program;
 use crate::schema::{self, HOME, NOW_UNIX_MS, NUMBER, create, detach, ids, key, split, token};
 use ringleader_database_models::Spec;
-use ringleader_item::stream::RETENTION_MS;
 use ringleader_item::{
     ChangeRecord, Delete, Get, GlobalIndex, IndexName, IndexProjection, IndexUpdate, KeyCondition,
-    KeyTest, PackedItem, Put, Query, ReturnCapacity, ReturnMetrics, Select, Stream, StreamView,
-    TableChange, TableId, TransactPart, TransactWrite, UpdateTable,
+    KeyTest, PackedItem, Put, Query, RETENTION_MS, ReturnCapacity, ReturnMetrics, Select, Stream,
+    StreamView, TableChange, TableId, TransactPart, TransactWrite, UpdateTable,
 };
 use ringleader_protocols::changes::ShardId;
 use ringleader_protocols::host::GroupId;

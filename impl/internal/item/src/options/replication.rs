@@ -75,14 +75,12 @@ impl Replication {
     }
 
     /// Returns everything except the settings, in the form that the core's membership rules use.
-    #[doc(hidden)]
     #[must_use]
     pub fn membership(&self) -> Membership {
         Membership::new(self.view.clone(), self.is_deleted_here, self.dismissed.clone())
     }
 
     /// Returns a copy with the same settings and the given membership.
-    #[doc(hidden)]
     #[must_use]
     pub fn with(&self, Membership { view, is_deleted_here, dismissed, .. }: Membership) -> Self {
         Self { view, settings: self.settings.clone(), is_deleted_here, dismissed }

@@ -70,7 +70,6 @@ impl PackedItem {
 
 impl<'p> PackedAttributes<'p> {
     /// Returns the names of the attributes.
-    #[doc(hidden)]
     pub fn into_names(self) -> impl Iterator<Item = &'p str> {
         self.attributes.into_iter().map(|it| it.name)
     }

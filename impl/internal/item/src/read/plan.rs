@@ -23,7 +23,6 @@ pub struct PagePlan<'d> {
 impl Query {
     /// Returns whether the key condition rules out every item after the one with this key. Always
     /// false for an index, where other items may have the same key.
-    #[doc(hidden)]
     #[must_use]
     pub fn ends_at(&self, key: &Item) -> bool {
         let is_last = |(name, test): (&String, &KeyTest)| match (test, self.forward) {

@@ -3,8 +3,9 @@
 
 use bigdecimal::BigDecimal;
 use proptest::prelude::*;
-use ringleader_item::key::Token;
-use ringleader_item::{AttributeValue, Item, KeyAttribute, KeyKind, KeySchema, Number, PackedItem};
+use ringleader_item::{
+    AttributeValue, Item, KeyAttribute, KeyKind, KeySchema, Number, PackedItem, Token,
+};
 use std::str::FromStr;
 
 /// Decimal texts of every shape, in and out of range.

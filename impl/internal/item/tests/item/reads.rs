@@ -2,13 +2,11 @@
 //! a table refuses.
 
 use proptest::prelude::*;
-use ringleader_item::capacity::ReturnCapacity;
-use ringleader_item::read::StoreRange;
 use ringleader_item::{
     AttributeValue, BillingMode, Comparator, Condition, GlobalIndex, IndexName, IndexProjection,
     Item, KeyAttribute, KeyCondition, KeyKind, KeySchema, KeyTest, LocalIndex, Operand, PackedItem,
-    Path, Predicate, Projection, Query, ReadError, Refusal, Rejection, Scan, Segment, Select,
-    SourceKind, Step, TableDefinition, TableName, TableOptions,
+    Path, Predicate, Projection, Query, ReadError, Refusal, Rejection, ReturnCapacity, Scan,
+    Segment, Select, SourceKind, Step, StoreRange, TableDefinition, TableName, TableOptions,
 };
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -57,7 +57,6 @@ impl<E: Engine> Tables<E> {
     ///
     /// # Errors
     /// When the engine fails, or a read is pending.
-    #[doc(hidden)]
     pub fn next_work(
         &self,
         now_unix_ms: u64,

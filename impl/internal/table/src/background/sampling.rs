@@ -30,7 +30,6 @@ const TURNOVER_SECONDS: u64 = 250;
 
 impl<E: Engine> Tables<E> {
     /// Whether the counts of a table are sampled.
-    #[doc(hidden)]
     pub fn is_sampled(&self, table: TableId) -> bool {
         self.count(&Counted::table(table)).sampled_since.is_some()
     }
@@ -44,7 +43,6 @@ impl<E: Engine> Tables<E> {
 
     /// Returns the operation that a leader should propose to start or end sampling, if either is
     /// due. `writes` is the table's rate of writes per second.
-    #[doc(hidden)]
     pub fn counting_advice(
         &self,
         table: TableId,

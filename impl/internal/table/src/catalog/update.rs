@@ -6,11 +6,10 @@ use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX};
-use ringleader_item::options::Security;
 use ringleader_item::{
     AddedIndex, BillingMode, Capacity, GlobalIndex, IndexName, IndexProjection, IndexUpdate,
-    KeyAttribute, Rates, Refusal, Rejection, TableChange, TableChangeError, TableDefinition,
-    TableDescription, TableDetails, TableStatus, Throughput,
+    KeyAttribute, Rates, Refusal, Rejection, Security, TableChange, TableChangeError,
+    TableDefinition, TableDescription, TableDetails, TableStatus, Throughput,
 };
 use ringleader_storage::engine::Engine;
 

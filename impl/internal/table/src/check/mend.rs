@@ -6,8 +6,7 @@ use crate::changes::record::Change;
 use crate::index::entry::Version;
 use crate::request::partition::{Source, token_of};
 use crate::state::{Stop, Tables, WriteBatch, layout};
-use ringleader_item::stream::Cause;
-use ringleader_item::{PackedItem, Refusal};
+use ringleader_item::{Cause, PackedItem, Refusal};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {

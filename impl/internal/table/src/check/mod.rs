@@ -19,7 +19,7 @@ pub use retimestamp::AHEAD_MAX_MS;
 
 use crate::request::partition::Source;
 use crate::state::{Stop, Tables, WriteBatch};
-use ringleader_item::key::Token;
+use ringleader_item::Token;
 use ringleader_storage::engine::Engine;
 
 /// A read stops after this many bytes, because writes wait while it runs.

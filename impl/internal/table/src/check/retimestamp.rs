@@ -16,7 +16,6 @@ pub const AHEAD_MAX_MS: u64 = ringleader_protocols::clock::AHEAD_MAX_MS;
 impl<E: Engine> Tables<E> {
     /// Returns the next command that corrects timestamps far ahead of `now_unix_ms`, if there are
     /// any.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_retimestamping(&self, now_unix_ms: u64, index_lag_ms: u32) -> Option<Operation> {
         let limit = now_unix_ms.saturating_add(AHEAD_MAX_MS);
@@ -34,7 +33,6 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Returns the command that propagates due index updates, if there are any.
-    #[doc(hidden)]
     #[must_use]
     pub fn due_propagation(&self, now_unix_ms: u64) -> Option<request::Operation> {
         let is_due = matches!(self.is_propagation_due(now_unix_ms), Ok(true));

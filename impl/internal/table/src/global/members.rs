@@ -4,9 +4,7 @@
 use super::{Answer, Replica, settings};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch};
-use ringleader_item::options::Replication;
-use ringleader_item::options::Security;
-use ringleader_item::{Refusal, StreamChange, StreamView, TableId};
+use ringleader_item::{Refusal, Replication, Security, StreamChange, StreamView, TableId};
 use ringleader_protocols::global::{Fate, Guard, MEMBERS_MAX, MemberId, Obstacle, Removal, View};
 use ringleader_storage::engine::Engine;
 

@@ -22,8 +22,7 @@ use crate::state::outboxes::Stored;
 use crate::state::outboxes::peer_key;
 use crate::state::{Stop, Table, Tables, WriteBatch};
 use crate::state::{TableError, record};
-use ringleader_item::TableName;
-use ringleader_item::options::Replication;
+use ringleader_item::{Replication, TableName};
 use ringleader_protocols::global::{Outbox, State};
 use ringleader_storage::engine::Engine;
 
@@ -47,14 +46,12 @@ pub struct Share<'t> {
 
 impl<E: Engine> Tables<E> {
     /// The group's shares of global tables.
-    #[doc(hidden)]
     pub fn global_shares(&self) -> impl Iterator<Item = Share<'_>> {
         let all = self.outboxes.iter().filter(|it| self.check_not_deleted(*it.0).is_ok());
         all.filter_map(|(&id, stored)| Some(self.shown((self.by_id(id)?, stored))))
     }
 
     /// Returns the group's share of one replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn global_share(&self, replica: &Replica) -> Option<Share<'_>> {
         self.share_of(replica).map(|it| self.shown(it))
@@ -72,7 +69,6 @@ impl<E: Engine> Tables<E> {
     }
 
     /// The schema of a replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn global_schema(&self, replica: &Replica) -> Option<Schema> {
         let mut schema = self.share_of(replica)?.0.schema();

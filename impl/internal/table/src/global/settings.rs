@@ -7,11 +7,10 @@
 use crate::request::partition::Schema;
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch};
-use ringleader_item::options::{Replication, SecurityChange, Setting};
-use ringleader_item::{BillingMode, IndexName, Throughput};
 use ringleader_item::{
-    Capacity, GlobalIndex, IndexUpdate, Stream, StreamChange, TableChange, TableId, TableName,
-    TableOptions, UpdateTimeToLive,
+    BillingMode, Capacity, GlobalIndex, IndexName, IndexUpdate, Replication, SecurityChange,
+    Setting, Stream, StreamChange, TableChange, TableId, TableName, TableOptions, Throughput,
+    UpdateTimeToLive,
 };
 use ringleader_protocols::global::Stamp;
 use ringleader_storage::engine::Engine;

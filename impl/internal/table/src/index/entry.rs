@@ -1,9 +1,9 @@
 //! The index entry that is derived from an item, and how a write changes it.
 
 use crate::state::{Table, WriteBatch};
-use ringleader_item::capacity::IndexChange;
-use ringleader_item::packed::PackedAttributes;
-use ringleader_item::{IndexProjection, Item, Key, KeyLayout, PackedItem};
+use ringleader_item::{
+    IndexChange, IndexProjection, Item, Key, KeyLayout, PackedAttributes, PackedItem,
+};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 

@@ -4,8 +4,9 @@ use super::entry::{EntryChange, Version};
 use crate::request::partition::Source;
 use crate::state::counts::{Change as CountChange, Counted};
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
-use ringleader_item::capacity::{IndexChange, Price};
-use ringleader_item::{Cause, Consumed, IndexName, Key, SourceKind, TableId, Units};
+use ringleader_item::{
+    Cause, Consumed, IndexChange, IndexName, Key, Price, SourceKind, TableId, Units,
+};
 use ringleader_storage::engine::Engine;
 
 /// An item before and after a write to a table that has derived records.

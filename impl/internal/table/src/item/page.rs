@@ -7,12 +7,10 @@ use crate::state::layout::{self, Range};
 use crate::state::limits::PAGE_WORK_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, TableError, Tables};
-use ringleader_item::capacity::{Price, READ_UNIT_BYTES};
 use ringleader_item::limits::PAGE_SIZE_MAX;
-use ringleader_item::read::PagePlan;
 use ringleader_item::{
-    Condition, Consumed, ConsumedKind, IndexName, PackedItem, Page, Query, ReadError, Refusal,
-    ReturnCapacity, Scan, Select, SourceKind, Units,
+    Condition, Consumed, ConsumedKind, IndexName, PackedItem, Page, PagePlan, Price, Query,
+    READ_UNIT_BYTES, ReadError, Refusal, ReturnCapacity, Scan, Select, SourceKind, Units,
 };
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_storage::engine::Engine;

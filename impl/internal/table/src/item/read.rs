@@ -4,9 +4,8 @@ use crate::request::Found;
 use crate::state::limits::PAGE_WORK_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, TableError, Tables, layout};
-use ringleader_item::capacity::Price;
 use ringleader_item::{
-    BatchGet, Consumed, ConsumedKind, Get, Item, KeysAndAttributes, PackedItem, Refusal,
+    BatchGet, Consumed, ConsumedKind, Get, Item, KeysAndAttributes, PackedItem, Price, Refusal,
     ReturnCapacity, TableName, Units,
 };
 use ringleader_protocols::transaction::TransactionId;

@@ -9,12 +9,10 @@ use crate::request::Written;
 use crate::state::limits::TRANSACTION_WORK_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
-use ringleader_item::capacity::Price;
-use ringleader_item::key::KeyError;
 use ringleader_item::{
     AttributeValue, Cause, Condition, Consumed, ConsumedKind, Delete, Item, ItemCollection, Key,
-    Number, PackedItem, Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues,
-    TableName, Units, Update, UpdateProgram,
+    KeyError, Number, PackedItem, Price, Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld,
+    ReturnValues, TableName, Units, Update, UpdateProgram,
 };
 use ringleader_protocols::global::State;
 use ringleader_storage::engine::Engine;

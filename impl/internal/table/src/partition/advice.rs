@@ -46,7 +46,6 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Whether a fork of this table or index could take effect now.
-    #[doc(hidden)]
     pub fn can_fork(&self, source: &Source) -> bool {
         self.check_loaded().is_ok() && self.forkable(source).is_ok()
     }

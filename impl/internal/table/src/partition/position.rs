@@ -7,14 +7,12 @@ use ringleader_protocols::session_token::Position;
 use ringleader_storage::engine::Engine;
 
 /// Returns the hash by which session tokens identify a table name.
-#[doc(hidden)]
 #[must_use]
 pub fn name_hash(name: &TableName) -> u64 {
-    fold(u128::from_be_bytes(ringleader_item::key::Token::of(name.as_str().as_bytes()).0))
+    fold(u128::from_be_bytes(ringleader_item::Token::of(name.as_str().as_bytes()).0))
 }
 
 /// Returns the number by which session tokens distinguish tables that have had the same name.
-#[doc(hidden)]
 #[must_use]
 pub fn incarnation(id: TableId) -> u64 {
     fold(id.0)
@@ -28,7 +26,6 @@ fn fold(number: u128) -> u64 {
 impl<E: Engine> Tables<E> {
     /// Returns the group's position in a table, or `None` if the group owns none of the table's
     /// items.
-    #[doc(hidden)]
     #[must_use]
     pub fn position(&self, name: &TableName) -> Option<Position> {
         let id = self.find(name).ok()?.id;

@@ -37,7 +37,7 @@ pub struct IndexUpdate {
 impl IndexUpdate {
     /// The token of the entry.
     #[must_use]
-    pub fn token(&self) -> Token {
+    pub(crate) fn token(&self) -> Token {
         token_of(&self.place)
     }
 }

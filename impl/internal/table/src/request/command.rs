@@ -38,7 +38,6 @@ pub struct Command {
     pub operation: Operation,
     /// How far the time has jumped ahead, if that jump is still in its hold-down period. No request
     /// token expires because of the jump.
-    #[doc(hidden)]
     pub held_gap_ms: u64,
     pub(crate) version: Version,
     /// Whether the answer leaves out the table's options, because the entry held version 1's `UpdateTable`.
@@ -150,13 +149,10 @@ pub enum Operation {
     /// A step of a transaction that spans groups.
     TwoPhase(two_phase::Operation),
     /// A step of a backup or a restore. It needs feature level 4.
-    #[doc(hidden)]
     Backup(backup::Operation),
     /// A command for a global table. It needs feature level 5.
-    #[doc(hidden)]
     Global(global::Operation),
     /// A command that checks or repairs stored data. It needs feature level 6.
-    #[doc(hidden)]
     Check(check::Operation),
 }
 
@@ -244,13 +240,10 @@ pub enum Answer {
     /// The answer to an [`Operation::TwoPhase`].
     TwoPhase(two_phase::Answer),
     /// The answer to a step of a backup or a restore.
-    #[doc(hidden)]
     Backup(backup::Answer),
     /// The answer to a command for a global table, at feature level 5.
-    #[doc(hidden)]
     Global(global::Answer),
     /// The answer to a command that checks or repairs stored data, at feature level 6.
-    #[doc(hidden)]
     Check(check::Answer),
 }
 

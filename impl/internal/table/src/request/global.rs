@@ -2,9 +2,7 @@
 //!
 //! Add new variants at the end, because their order is part of the wire format.
 
-use ringleader_item::options::Replication;
-use ringleader_item::{IndexName, Throughput};
-use ringleader_item::{PackedItem, TableId, TableName};
+use ringleader_item::{IndexName, PackedItem, Replication, TableId, TableName, Throughput};
 use ringleader_protocols::global::Removal;
 use ringleader_protocols::global::{MemberId, Progress, Receipt, Stamp, State};
 use ringleader_protocols::history::Acquaintance;

@@ -115,7 +115,6 @@ pub struct SchemaChange {
 
 impl SchemaChange {
     /// The change that deletes a table.
-    #[doc(hidden)]
     #[must_use]
     pub const fn deletion(table: TableId, version: u64) -> Self {
         Self { table, version, schema: None }
@@ -162,8 +161,12 @@ pub enum Operation {
     },
     /// Start estimating a table's counts from a sample of its keys, or stop and recount the table.
     /// It needs feature level 5.
-    #[doc(hidden)]
-    SetCounting { table: TableId, is_sampled: bool },
+    SetCounting {
+        /// The table.
+        table: TableId,
+        /// Whether its counts are sampled from now on.
+        is_sampled: bool,
+    },
 }
 
 /// What an [`Operation`] yields.

@@ -61,13 +61,10 @@ pub enum Read {
     /// that of the inner read.
     After(Box<Read>, Vec<TransactionId>),
     /// A read for a backup. It needs feature level 4.
-    #[doc(hidden)]
     Backup(backup::Read),
     /// A read for a global table. It needs feature level 5.
-    #[doc(hidden)]
     Global(global::Read),
     /// A read for a check of the stored data. It needs feature level 6.
-    #[doc(hidden)]
     Compare(check::Read),
 }
 
@@ -160,12 +157,9 @@ pub enum Found {
     /// The result of a round of a read transaction, or of [`Read::Holders`].
     TwoPhase(two_phase::Found),
     /// The result of a read for a backup.
-    #[doc(hidden)]
     Backup(backup::Found),
     /// The result of a read for a global table, at feature level 5.
-    #[doc(hidden)]
     Global(global::Found),
     /// The result of a read for a check of the stored data, at feature level 6.
-    #[doc(hidden)]
     Check(check::Found),
 }

@@ -72,7 +72,6 @@ pub enum Operation {
         primary: Location,
     },
     /// [`Operation::Decide`] with a commit, after an [`Answer::PreparedAt`]. It needs feature level 4.
-    #[doc(hidden)]
     CommitAt {
         /// The transaction.
         transaction: TransactionId,
@@ -106,7 +105,6 @@ pub enum Answer {
     /// The parts are finished, or the record is deleted.
     Done,
     /// [`Answer::Prepared`] for a table that is archived, with the earliest time of the commit.
-    #[doc(hidden)]
     PreparedAt(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>, u64),
 }
 

@@ -101,7 +101,7 @@ impl<E: Engine> Tables<E> {
     /// Returns whether the table or one of its indexes was detached, either from this group or into
     /// it.
     #[must_use]
-    pub fn is_partitioned(&self, table: TableId) -> bool {
+    pub(crate) fn is_partitioned(&self, table: TableId) -> bool {
         self.partitionings.contains_key(&table)
     }
 

@@ -5,10 +5,8 @@ mod execute;
 mod load;
 mod lookup;
 mod records;
-#[doc(hidden)]
 pub mod restore;
 
-#[doc(hidden)]
 pub use crate::state::costs::Costs;
 pub use crate::state::engine::Records;
 pub use crate::state::{TableError, Tables};
@@ -31,7 +29,6 @@ impl<E: Engine> Tables<E> {
     }
 
     /// The most work that an entry or a read has taken since these tables were opened.
-    #[doc(hidden)]
     pub fn costs(&self) -> Costs {
         self.meter.highest()
     }

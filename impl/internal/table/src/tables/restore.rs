@@ -65,14 +65,12 @@ pub struct Part {
 
 impl Placement {
     /// Returns the epoch at which a partition started. Each split since then has added 1.
-    #[doc(hidden)]
     #[must_use]
-    pub fn first_epoch(&self) -> Epoch {
+    pub(crate) fn first_epoch(&self) -> Epoch {
         Epoch(self.owned.map_or(0, |it| it.epoch.0).saturating_sub(self.children.len() as u64))
     }
 }
 
-#[doc(hidden)]
 impl<E: Engine> Tables<E> {
     /// Describes each of [`Tables::partitions`]. Reads only memory.
     #[must_use]

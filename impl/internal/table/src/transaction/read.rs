@@ -5,9 +5,10 @@ use crate::item::read::{Holders, projection_work, size};
 use crate::state::limits::{ANSWER_ITEM_BYTES_MAX, TRANSACTION_WORK_MAX};
 use crate::state::samplers::Access;
 use crate::state::{Stop, Tables, layout};
-use ringleader_item::capacity::Price;
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
-use ringleader_item::{Consumed, ConsumedKind, PackedItem, Refusal, TableName, TransactGet, Units};
+use ringleader_item::{
+    Consumed, ConsumedKind, PackedItem, Price, Refusal, TableName, TransactGet, Units,
+};
 use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,12 +11,10 @@ use crate::state::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
 use crate::transaction::tokens::TokenTime;
-use ringleader_item::capacity::Price;
-use ringleader_item::key::KeyError;
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
 use ringleader_item::{
-    CancellationReason, ConditionCheck, Consumed, ConsumedKind, Item, Key, PackedItem, Refusal,
-    Rejection, ReturnCapacity, TableName, TransactPart, TransactWrite, Units,
+    CancellationReason, ConditionCheck, Consumed, ConsumedKind, Item, Key, KeyError, PackedItem,
+    Price, Refusal, Rejection, ReturnCapacity, TableName, TransactPart, TransactWrite, Units,
 };
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeSet;

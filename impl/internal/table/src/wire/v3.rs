@@ -46,13 +46,10 @@ pub enum Operation {
     /// A step of a transaction that spans groups.
     TwoPhase(two_phase::Operation),
     /// A step of a backup or a restore. It needs feature level 4.
-    #[doc(hidden)]
     Backup(backup::Operation),
     /// A command for a global table. It needs feature level 5.
-    #[doc(hidden)]
     Global(global::Operation),
     /// A command that checks or repairs stored data. It needs feature level 6.
-    #[doc(hidden)]
     Check(check::Operation),
 }
 
@@ -75,13 +72,10 @@ pub enum Answer {
     /// The answer to an [`Operation::TwoPhase`].
     TwoPhase(two_phase::Answer),
     /// The answer to a step of a backup or a restore.
-    #[doc(hidden)]
     Backup(backup::Answer),
     /// The answer to a command for a global table, at feature level 5.
-    #[doc(hidden)]
     Global(global::Answer),
     /// The answer to a command that checks or repairs stored data, at feature level 6.
-    #[doc(hidden)]
     Check(check::Answer),
 }
 
@@ -98,13 +92,10 @@ pub enum Read {
     /// A round of a read transaction that spans groups.
     TwoPhase(super::two_phase::Read),
     /// A read for a backup. It needs feature level 4.
-    #[doc(hidden)]
     Backup(backup::Read),
     /// A read for a global table. It needs feature level 5.
-    #[doc(hidden)]
     Global(global::Read),
     /// A read for a check of the stored data. It needs feature level 6.
-    #[doc(hidden)]
     Check(check::Read),
 }
 
@@ -121,13 +112,10 @@ pub enum Found {
     /// The result of a [`Read::TwoPhase`].
     TwoPhase(two_phase::Found),
     /// The result of a read for a backup.
-    #[doc(hidden)]
     Backup(backup::Found),
     /// The result of a read for a global table, at feature level 5.
-    #[doc(hidden)]
     Global(global::Found),
     /// The result of a read for a check of the stored data, at feature level 6.
-    #[doc(hidden)]
     Check(check::Found),
 }
 

@@ -7,10 +7,9 @@ use crate::shop::{self, delete, key, number, order, put};
 use crate::versioned::Versioned;
 use groups::{Groups, HOME, TABLE, source, with_shop};
 use proptest::prelude::*;
-use ringleader_item::stream::RETENTION_MS;
 use ringleader_item::{
-    AttributeValue, Cause, IndexProjection, IndexUpdate, Item, PackedItem, Rejection, StreamChange,
-    StreamView, TableStatus, UpdateTimeToLive,
+    AttributeValue, Cause, IndexProjection, IndexUpdate, Item, PackedItem, RETENTION_MS, Rejection,
+    StreamChange, StreamView, TableStatus, UpdateTimeToLive,
 };
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_table::changes::{Found, Operation, Read};

@@ -7,7 +7,6 @@ mod node;
 use crate::partitions::groups::{HOME, initial_config};
 use crate::shop::{attribute, global, index, name, number, query, scan};
 use node::{Cold, NOW_MS};
-use ringleader_item::update::{Action, UpdateProgram};
 use ringleader_item::*;
 use ringleader_protocols::global::{MemberId, Stamp, State};
 use ringleader_protocols::host::GroupId;
@@ -105,7 +104,7 @@ impl Shape {
 fn update(at: i64) -> Update {
     let set = Action::Set {
         path: Path::attribute("day"),
-        value: vec![update::ValueStep::Value(format!("new-{at}").as_str().into())],
+        value: vec![ValueStep::Value(format!("new-{at}").as_str().into())],
     };
     Update {
         table: table(),

@@ -335,7 +335,7 @@ proptest! {
         for (at, (command, repeat)) in log.iter().enumerate() {
             let index = LogIndex(at as u64 + 2);
             let answer = first.apply_v1(index, command).unwrap();
-            prop_assert_eq!(&answer, &twin.apply_v1(command));
+            prop_assert_eq!(&answer, &twin.apply(command));
             let bytes = bincode::serde::encode_to_vec(command, wire).unwrap();
             let (read, _) = bincode::serde::decode_from_slice::<Command, _>(&bytes, wire).unwrap();
             prop_assert_eq!(&read, command);

@@ -2,13 +2,10 @@
 //! each command on each state is computed once.
 
 use ringleader_core::ids::ReplicaId;
-use ringleader_item::Throughput;
-use ringleader_item::options::{Rates, Replication};
-use ringleader_item::options::{Security, SecurityChange};
 use ringleader_item::{
-    BillingMode, Get, Item, KeyAttribute, KeyKind, KeySchema, PackedItem, Put, TableChange,
-    TableDefinition, TableDescription, TableDetails, TableId, TableName, TableOptions,
-    UpdateTimeToLive,
+    BillingMode, Get, Item, KeyAttribute, KeyKind, KeySchema, PackedItem, Put, Rates, Replication,
+    Security, SecurityChange, TableChange, TableDefinition, TableDescription, TableDetails,
+    TableId, TableName, TableOptions, Throughput, UpdateTimeToLive,
 };
 use ringleader_protocols::global::coordinator::Duty;
 use ringleader_protocols::global::{MemberId, Membership, Progress, Removal, State, View};

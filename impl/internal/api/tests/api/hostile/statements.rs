@@ -42,7 +42,7 @@ impl Backend for OneItem {
     }
 
     async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
-        carry_out(&request);
+        carry_out(&request.clone().into());
         let item = Some(PackedItem::pack(&stored()));
         let page =
             Page { items: Some(item.iter().cloned().collect()), count: 1, scanned: 1, last: None };

@@ -9,9 +9,8 @@ use super::{Schemas, by_table};
 use crate::router::{Consistency, Key, Router, Target};
 use crate::service::Service;
 use ringleader_api::{Answer, ApiError};
-use ringleader_item::capacity::Price;
 use ringleader_item::{
-    Consumed, ConsumedKind, Get, Item, Refusal, TransactPart, TransactWrite, Units,
+    Consumed, ConsumedKind, Get, Item, Price, Refusal, TransactPart, TransactWrite, Units,
 };
 use ringleader_system::task::concurrently;
 use ringleader_table::partition::Schema;

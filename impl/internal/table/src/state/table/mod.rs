@@ -4,11 +4,10 @@ mod options;
 
 use super::counts::Counted;
 use crate::request::partition::{Schema, Source};
-use ringleader_item::key::KeyError;
 use ringleader_item::{
     AttributeValue, BillingMode, GlobalIndex, IndexName, IndexProjection, Item, KeyAttribute,
-    KeyKind, KeySchema, LocalIndex, Number, PackedItem, Refusal, TableClass, TableDefinition,
-    TableDescription, TableId, TableName, TableOptions, Throughput,
+    KeyError, KeyKind, KeySchema, LocalIndex, Number, PackedItem, Refusal, TableClass,
+    TableDefinition, TableDescription, TableId, TableName, TableOptions, Throughput,
 };
 use std::collections::BTreeMap;
 

@@ -3,10 +3,9 @@
 
 use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
 use crate::state::record;
-use ringleader_item::options::{Origin, Security};
 use ringleader_item::{
-    AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
-    StreamView, TableOptions,
+    AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Origin, Rates,
+    Security, Stream, StreamView, TableOptions,
 };
 use serde::de::DeserializeOwned;
 

@@ -2,6 +2,7 @@
 
 use crate::partitions::groups::{Groups, HOME, initial_config, orders, source, token};
 use crate::shop::*;
+use crate::versioned::Versioned;
 use ringleader_core::group::Membership;
 use ringleader_item::{
     Get, PackedItem, Put, Refusal, Rejection, ReturnOld, TableId, TableStatus, UpdateTimeToLive,
