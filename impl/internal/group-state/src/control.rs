@@ -11,13 +11,14 @@
 //! sends the plan's orders.
 
 use crate::codec::{VERSION_3_TAG, encode, no_op};
-use crate::entry::{CommandAnswer, decoded, state_error};
+use crate::control_entry::{TAG, record};
+use crate::entry::{CommandAnswer, state_error};
 use crate::{NodeState, TableState};
 use ringleader_core::group::Change;
-use ringleader_core::ids::{LogIndex, ReplicaId};
+use ringleader_core::ids::ReplicaId;
 use ringleader_item::{IndexName, TableId};
 use ringleader_protocols::control::{
-    Agent, Counters, Cut, Extent, RangeReport, Record, ReplicaReport, State, Step, Update,
+    Agent, Cut, Extent, RangeReport, ReplicaReport, State, Step, Update,
 };
 use ringleader_protocols::host::{GroupId, InitialConfig, PeerList};
 use ringleader_protocols::keyspace::awaits_fork;
@@ -25,15 +26,11 @@ use ringleader_protocols::load::SplitPolicy;
 use ringleader_replica::host::Host;
 use ringleader_replica::{Role, StateError};
 use ringleader_storage::engine::Engine;
-use ringleader_table::Tables;
 use ringleader_table::partition::{self, Advice, PartitionInfo, Source};
 use ringleader_table::wire::v3;
 use ringleader_wire::Command;
 use ringleader_wire::codec::{self, EncodeError};
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
-
-/// The first byte of the entry.
-pub(crate) const TAG: u8 = 0x84;
 
 /// Encodes an update as an entry for the control group's log.
 ///
@@ -67,32 +64,6 @@ pub fn partition_entry(
     unix_ms: u64,
 ) -> Result<Command, EncodeError> {
     encode(&(VERSION_3_TAG, v3::Command::new(operation, unix_ms)))
-}
-
-fn record(bytes: &[u8]) -> Result<Record, StateError> {
-    codec::decode(bytes, COMMAND_LENGTH_MAX).map_err(StateError::new)
-}
-
-/// Applies the entry at `index`. `content` is the entry without its tag byte.
-pub(crate) fn apply<E: Engine>(
-    tables: &mut Tables<E>,
-    index: LogIndex,
-    content: &[u8],
-) -> Result<CommandAnswer, StateError> {
-    let update: Update = decoded(index, content)?;
-    let mut state = State::default();
-    let counters = Record::Counters(Counters::default()).key();
-    if let Some(stored) = tables.control_record(&counters).map_err(state_error::<E>)? {
-        state.insert(record(&stored)?);
-    }
-    let took_effect = update.applies_to(state.counters.revision);
-    let mut changes = Vec::new();
-    for record in update.records.iter().filter(|_| took_effect) {
-        let bytes = codec::encode(record, COMMAND_LENGTH_MAX).map_err(StateError::new)?;
-        changes.push((record.key(), (!record.is_deletion()).then_some(bytes)));
-    }
-    tables.apply_control_records(index, changes).map_err(state_error::<E>)?;
-    Ok(CommandAnswer::Control { took_effect })
 }
 
 /// Loads the control plane's state from a replica of the control group.

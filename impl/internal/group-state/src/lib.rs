@@ -25,6 +25,7 @@
 pub mod cluster;
 pub mod codec;
 pub mod control;
+mod control_entry;
 mod entry;
 mod replicated;
 pub mod restore;

@@ -1,7 +1,7 @@
 //! Implements the [`ReplicatedState`] trait for the tables.
 
 use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error, unsupported};
-use crate::{WorkSchedule, cluster, codec, control, restore};
+use crate::{WorkSchedule, cluster, codec, control_entry, restore};
 use ringleader_core::group::Membership;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
@@ -86,8 +86,8 @@ impl<E: Engine> TableState<E> {
             self.note_due_work();
             return Ok(CommandAnswer::Applied(v1::Answer::Done));
         }
-        if let [control::TAG, content @ ..] = entry.as_bytes() {
-            return control::apply(&mut self.tables, index, content);
+        if let [control_entry::TAG, content @ ..] = entry.as_bytes() {
+            return control_entry::apply(&mut self.tables, index, content);
         }
         let command =
             codec::decode_command(entry.as_bytes()).map_err(|it| unsupported(index, &it))?;

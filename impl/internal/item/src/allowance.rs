@@ -7,7 +7,6 @@
 //! thread-local.
 
 use crate::AttributeValue;
-use crate::packed::{Container, PackedSink, Scalar};
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use std::cell::Cell;
 
@@ -33,7 +32,7 @@ pub struct Exceeded {
 
 /// The bytes charged for a map entry or a set member. The factor allows for B-tree nodes that are
 /// less than half full.
-const ENTRY_SIZE: usize = 3 * size_of::<(String, AttributeValue)>();
+pub(crate) const ENTRY_SIZE: usize = 3 * size_of::<(String, AttributeValue)>();
 /// The first node of a B-tree, which has room for eleven entries.
 pub const NODE_SIZE: usize = 4 * ENTRY_SIZE;
 /// The bytes charged for a vector element. While a vector doubles, its old and new allocations both
@@ -148,27 +147,4 @@ pub(crate) fn sequence<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
         }
     }
     deserializer.deserialize_seq(Counted(Vec::new()))
-}
-
-/// An upper bound on the memory that the maps, lists and sets of packed values take once unpacked.
-pub(crate) struct Footprint(pub(crate) usize);
-
-impl PackedSink for Footprint {
-    fn name(&mut self, _: &[u8], first: bool) {
-        self.0 += if first { NODE_SIZE } else { ENTRY_SIZE };
-    }
-
-    fn element(&mut self, first: bool) {
-        self.0 += if first { 2 * ELEMENT_SIZE } else { ELEMENT_SIZE };
-    }
-
-    fn member(&mut self, _: Scalar<'_>, first: bool) {
-        self.name(&[], first);
-    }
-
-    fn scalar(&mut self, _: Scalar<'_>) {}
-
-    fn begin(&mut self, _: Container) {}
-
-    fn end(&mut self, _: Container) {}
 }

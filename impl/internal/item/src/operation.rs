@@ -3,8 +3,7 @@
 
 use crate::capacity::{ReturnCapacity, ReturnMetrics};
 use crate::key::KeyError;
-use crate::read::ReadError;
-use crate::transaction::CancellationReason;
+use crate::read_error::ReadError;
 use crate::update::UpdateError;
 use crate::{Condition, IndexName, Item, PackedItem, Projection, TableName, UpdateProgram};
 use serde::{Deserialize, Serialize};
@@ -348,4 +347,36 @@ pub enum TableChangeError {
     /// An earlier change of the time to live has not taken effect yet.
     #[error("Time to live has been modified multiple times within a fixed interval")]
     TimeToLiveChanging,
+}
+
+/// The reason, if any, why one part of a transaction caused its cancellation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CancellationReason {
+    /// This part did not cause the cancellation.
+    None,
+    /// The part's condition does not hold.
+    ConditionalCheckFailed {
+        /// The stored item, if the part asked for it and there is one.
+        item: Option<PackedItem>,
+    },
+    /// The part's item collection would become too large.
+    ItemCollectionSizeLimitExceeded,
+    /// Another transaction is in progress on the part's item.
+    TransactionConflict,
+    /// The part is not valid for this item or table. The string says why.
+    ValidationError(String),
+}
+
+impl CancellationReason {
+    /// The reason's name on the wire.
+    #[must_use]
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::None => "None",
+            Self::ConditionalCheckFailed { .. } => "ConditionalCheckFailed",
+            Self::ItemCollectionSizeLimitExceeded => "ItemCollectionSizeLimitExceeded",
+            Self::TransactionConflict => "TransactionConflict",
+            Self::ValidationError(_) => "ValidationError",
+        }
+    }
 }

@@ -25,10 +25,12 @@
 //! zigzag varint, and its mantissa as a varint.
 
 mod attributes;
+mod footprint;
 
 pub use attributes::PackedAttributes;
 
-use crate::allowance::{self, Footprint};
+use self::footprint::Footprint;
+use crate::allowance;
 use crate::limits::NESTING_MAX;
 use crate::{AttributeValue, Item, Number};
 use serde::de::{Error as _, Visitor};

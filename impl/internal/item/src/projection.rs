@@ -6,7 +6,6 @@
 
 use crate::allowance::{self, NODE_SIZE};
 use crate::limits::{PATH_LENGTH_MAX, PATHS_MAX};
-use crate::update::clash;
 use crate::{AttributeValue, Item, PackedItem, Path, PathElement};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -66,9 +65,26 @@ pub fn first_clash(paths: &[Path]) -> Option<(&Path, &Path, ProjectionError)> {
     Some((&paths[first], &paths[second], error))
 }
 
+/// Finds two paths that overlap or conflict, and returns their positions as `(earlier, later)`.
+/// Among several pairs, it picks the one whose later path comes first.
+///
+/// Comparing neighbors in sorted order is enough, because every path that sorts between a path and
+/// one of its extensions is also an extension of that path.
+pub(crate) fn clash(paths: &[&Path]) -> Option<(usize, usize, ProjectionError)> {
+    let mut order: Vec<usize> = (0..paths.len()).collect();
+    order.sort_by_key(|&at| (paths[at], at));
+    order
+        .windows(2)
+        .filter_map(|pair| {
+            let error = relation(paths[pair[0]], paths[pair[1]])?;
+            Some((pair[0].min(pair[1]), pair[0].max(pair[1]), error))
+        })
+        .min_by_key(|&(first, second, _)| (second, first))
+}
+
 /// Returns whether two paths overlap or conflict, or `None` if they are independent.
 #[must_use]
-pub(crate) fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
+fn relation(left: &Path, right: &Path) -> Option<ProjectionError> {
     if left.root != right.root {
         return None;
     }

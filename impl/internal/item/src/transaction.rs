@@ -2,7 +2,7 @@
 
 use crate::capacity::{ReturnCapacity, ReturnMetrics};
 use crate::operation::{ConditionCheck, Delete, Get, Put, Update};
-use crate::{Item, PackedItem, TableName};
+use crate::{Item, TableName};
 use serde::{Deserialize, Serialize};
 
 /// Writes all or nothing.
@@ -63,36 +63,4 @@ pub struct TransactGet {
     pub gets: Vec<Get>,
     /// Whether the response reports the consumed capacity.
     pub capacity: ReturnCapacity,
-}
-
-/// The reason, if any, why one part of a transaction caused its cancellation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum CancellationReason {
-    /// This part did not cause the cancellation.
-    None,
-    /// The part's condition does not hold.
-    ConditionalCheckFailed {
-        /// The stored item, if the part asked for it and there is one.
-        item: Option<PackedItem>,
-    },
-    /// The part's item collection would become too large.
-    ItemCollectionSizeLimitExceeded,
-    /// Another transaction is in progress on the part's item.
-    TransactionConflict,
-    /// The part is not valid for this item or table. The string says why.
-    ValidationError(String),
-}
-
-impl CancellationReason {
-    /// The reason's name on the wire.
-    #[must_use]
-    pub fn code(&self) -> &'static str {
-        match self {
-            Self::None => "None",
-            Self::ConditionalCheckFailed { .. } => "ConditionalCheckFailed",
-            Self::ItemCollectionSizeLimitExceeded => "ItemCollectionSizeLimitExceeded",
-            Self::TransactionConflict => "TransactionConflict",
-            Self::ValidationError(_) => "ValidationError",
-        }
-    }
 }

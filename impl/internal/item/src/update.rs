@@ -15,7 +15,7 @@
 use crate::condition::{Path, PathElement};
 use crate::limits::{ITEM_SIZE_MAX, NESTING_MAX, OPERATORS_MAX, PATH_LENGTH_MAX, PATHS_MAX};
 use crate::number::NumberError;
-use crate::projection::{ProjectionError, relation};
+use crate::projection::{ProjectionError, clash};
 use crate::{AttributeValue, Item, KeySchema, PackedItem, Projection, Semantics};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -441,23 +441,6 @@ impl UpdateProgram {
         // The target paths always form a valid projection, because both follow the same rules.
         Projection::new(&paths).map(|parts| parts.apply(item)).unwrap_or_default()
     }
-}
-
-/// Finds two paths that overlap or conflict, and returns their positions as `(earlier, later)`.
-/// Among several pairs, it picks the one whose later path comes first.
-///
-/// Comparing neighbors in sorted order is enough, because every path that sorts between a path and
-/// one of its extensions is also an extension of that path.
-pub(crate) fn clash(paths: &[&Path]) -> Option<(usize, usize, ProjectionError)> {
-    let mut order: Vec<usize> = (0..paths.len()).collect();
-    order.sort_by_key(|&at| (paths[at], at));
-    order
-        .windows(2)
-        .filter_map(|pair| {
-            let error = relation(paths[pair[0]], paths[pair[1]])?;
-            Some((pair[0].min(pair[1]), pair[0].max(pair[1]), error))
-        })
-        .min_by_key(|&(first, second, _)| (second, first))
 }
 
 /// Returns the nesting depth of the lists and maps in `value`.

@@ -52,6 +52,7 @@ pub trait Types<M> {
     /// Returns the application version that a command requires.
     fn required_version(command: &Self::Command) -> u64;
 
+    /// Encodes a query, and checks that it decodes again.
     fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError>;
 }
 

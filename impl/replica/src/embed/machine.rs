@@ -98,6 +98,7 @@ pub(super) type Source<'a> = dyn FnMut(&mut Apply<'_>) -> Result<u64, BoxError> 
 pub struct Batch<'a>(&'a mut Source<'a>);
 
 impl<'a> Batch<'a> {
+    /// Wraps the function that hands out the commands. The library calls this, and an application need not.
     pub fn new(source: &'a mut Source<'a>) -> Self {
         Self(source)
     }
