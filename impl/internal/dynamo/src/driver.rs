@@ -146,7 +146,6 @@ impl Driver {
     }
 
     /// Fires [`Timer::Discard`], unless the store is busy.
-    #[doc(hidden)]
     pub fn discard(&mut self, now: u64) {
         if !self.is_busy() {
             self.ready.push_back((Input::Timer(Timer::Discard), 0));

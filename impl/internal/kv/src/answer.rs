@@ -53,6 +53,13 @@ pub struct Problem {
     pub(super) guarantee: Option<&'static str>,
 }
 
+/// The code of a change to the tables that too few nodes have confirmed.
+pub(super) const UNCONFIRMED: &str = "too-few-replicas";
+
+pub(super) fn no_such_table(name: &str) -> Problem {
+    Problem::new(404, "no-such-table", format!("the table {name} does not exist"))
+}
+
 impl Problem {
     pub(super) fn new(status: u16, code: &'static str, message: impl Into<String>) -> Self {
         Self { status, code, message: message.into(), guarantee: None }
@@ -80,7 +87,7 @@ impl Problem {
         let Table { name, n, r, w, .. } = table;
         let (values, bytes) = (limits.values_max, limits.object_bytes_max);
         let (status, code, message) = match failure {
-            Failure::NoSuchTable => return super::catalog::no_such_table(name),
+            Failure::NoSuchTable => return no_such_table(name),
             Failure::InvalidQuorum => {
                 return Self::invalid(format!("r and w must be from 1 to n, which is {n}"));
             }

@@ -2,8 +2,7 @@
 //! in the control plane.
 
 use super::Kv;
-use super::answer::Problem;
-use super::deleted::UNCONFIRMED;
+use super::answer::{Problem, UNCONFIRMED, no_such_table};
 use super::local::Local;
 use bytes::Bytes;
 use ringleader_cluster::control::PutError;
@@ -47,10 +46,6 @@ pub(super) fn hold(node: NodeId) -> String {
 pub(super) fn no_control_plane() -> Problem {
     let message = "the control plane does not answer; it is needed to create, delete and first look up a table";
     Problem::new(503, "control-plane-unavailable", message)
-}
-
-pub(super) fn no_such_table(name: &str) -> Problem {
-    Problem::new(404, "no-such-table", format!("the table {name} does not exist"))
 }
 
 impl Kv {

@@ -6,7 +6,7 @@
 //! and is removed once the owners that have missed the deletion are too few to form a quorum.
 
 use super::Kv;
-use super::answer::Problem;
+use super::answer::{Problem, UNCONFIRMED};
 use super::catalog::{RETRY_DELAY, Reports, TABLES_MAX, UPDATE_TIMEOUT, no_control_plane};
 use ringleader_dynamo::codec;
 use ringleader_protocols::dynamo::{Guarantee, Layout, Table};
@@ -16,8 +16,6 @@ use tokio::time::{Instant, sleep};
 
 /// The name of the list among the control plane's values. It is a JSON array.
 const DELETED: &str = "kv/deleted";
-
-pub(super) const UNCONFIRMED: &str = "too-few-replicas";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Deleted {

@@ -3,8 +3,7 @@
 //! Each range is read from all of its owners that answer, and their objects are joined, tombstones included. During a
 //! ring change these are the old owners, among which every write still needs its quorum.
 
-use super::answer::Problem;
-use super::catalog::no_such_table;
+use super::answer::{Problem, no_such_table};
 use super::local::Local;
 use super::{Kv, Node};
 use bytes::Bytes;

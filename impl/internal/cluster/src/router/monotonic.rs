@@ -29,7 +29,7 @@ const LEADER_MAX: Duration = Duration::from_secs(1);
 const CONFIRM_MAX: Duration = Duration::from_millis(200);
 
 /// A replica's result and, if the result contains items, the applied index at which it was read.
-type Answer = (Found, Option<LogIndex>);
+type FoundAt = (Found, Option<LogIndex>);
 
 impl Link {
     /// Returns whether the state at `applied` may be shown to a client, and if so raises the floor
@@ -50,13 +50,13 @@ impl Router {
     /// does so in time.
     pub(super) async fn ask_monotonic(&self, link: &Link, read: &Read) -> Result<Found, Unread> {
         let (floor, tables) = (link.floor.get(), tracking::tables_of(read));
-        let ask = async |read: &Read, consistency: Consistency| -> Result<Answer, Unread> {
+        let ask = async |read: &Read, consistency: Consistency| -> Result<FoundAt, Unread> {
             let (found, positions) = self.ask_group(link, read, &tables, consistency).await?;
             let position = positions.into_iter().flatten().next();
             let applied = position.filter(|_| tracking::has_items(&found)).map(|it| it.applied);
             Ok((found, applied))
         };
-        let is_behind = |answer: &Answer| answer.1.is_some_and(|applied| floor.is_above(applied));
+        let is_behind = |answer: &FoundAt| answer.1.is_some_and(|applied| floor.is_above(applied));
         let mut answer = ask(read, Consistency::Eventual).await?;
         let deadline = Instant::now() + CATCH_UP_MAX;
         while is_behind(&answer) {
