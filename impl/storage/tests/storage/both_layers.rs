@@ -189,7 +189,7 @@ fn run(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible {
 }
 
 /// Returns the disks that a power loss could leave: all images if there are few, and otherwise the
-/// image with no unsynced write plus three random images. The image with all unsynced writes need
+/// image with no unsynced write plus four random images. The image with all unsynced writes need
 /// not be included, because it reads the same as the page cache.
 fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
     let after = |choose: &mut dyn FnMut(usize) -> usize| {
@@ -212,7 +212,7 @@ fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
         }
     } else {
         let mut random = SplitMix64::seed_from_u64(seed);
-        for _ in 0..3 {
+        for _ in 0..4 {
             disks.push(after(&mut |options| random.next_u32() as usize % options));
         }
     }
