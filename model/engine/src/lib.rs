@@ -50,7 +50,6 @@ pub mod search;
 pub mod spec;
 
 pub use check::Adjustable;
-pub use ringleader_trace as trace;
 pub use spec::{Fairness, Parameters, Spec, Tier};
 pub use stateright::{self, Model, Property};
 

@@ -5,7 +5,7 @@ use crate::instance::SIZE_MAX;
 use crate::obligation::{Obligation, Question};
 use crate::search::Search;
 use crate::smt::Encoder;
-use crate::solver::{Answer, Solver};
+use crate::solver::{Satisfiability, Solver};
 use crate::syntax::{Action, Protocol};
 use anyhow::Result;
 use std::sync::Mutex;
@@ -185,12 +185,12 @@ impl Protocol {
         }
         let (script, claim) = (Encoder::script(self, question, None), self.describe(question));
         let search = Search { protocol: self, solver, question };
-        let mut answer = Answer::Unknown;
+        let mut answer = Satisfiability::Unknown;
         for (attempt, time_limit) in [(0, FIRST_ATTEMPT), (1, SECOND_ATTEMPT)] {
-            if answer == Answer::Unknown {
+            if answer == Satisfiability::Unknown {
                 answer = solver.ask(&script, attempt, time_limit)?;
             }
-            if answer == Answer::Unsatisfiable {
+            if answer == Satisfiability::Unsatisfiable {
                 return Ok(None);
             }
             if let Some(instance) = if attempt == 0 { search.small()? } else { search.large()? } {
@@ -200,19 +200,19 @@ impl Protocol {
             }
         }
         for attempt in (0..ATTEMPTS).rev() {
-            if answer == Answer::Unknown {
+            if answer == Satisfiability::Unknown {
                 answer = solver.ask(&script, attempt, solver.time_limit)?;
             }
         }
         let none =
             format!("no counterexample with up to {SIZE_MAX} elements of each sort was found");
         Ok(match answer {
-            Answer::Unsatisfiable => None,
-            Answer::Unknown if solver.is_out_of_time() => Some((
+            Satisfiability::Unsatisfiable => None,
+            Satisfiability::Unknown if solver.is_out_of_time() => Some((
                 Verdict::Unknown,
                 format!("the time ran out before it was known whether {claim}\n"),
             )),
-            Answer::Unknown => {
+            Satisfiability::Unknown => {
                 let cycle = Quantifiers::of(self, question).cycle();
                 let hint = cycle
                     .map(|it| format!(". The question is outside the decidable fragment: {it}"));
@@ -222,7 +222,7 @@ impl Protocol {
                     format!("the solver cannot decide whether {claim}, and {none}{hint}\n"),
                 ))
             }
-            Answer::Satisfiable(_) => Some((
+            Satisfiability::Satisfiable(_) => Some((
                 Verdict::Fails,
                 format!(
                     "the proof that {claim} fails, but {none}. If the claim has `using`, that list may be too short\n"
@@ -256,7 +256,7 @@ impl Protocol {
         let mut obligations = Vec::new();
         for question in self.consecutions(action) {
             if solver.ask(&Encoder::script(self, question, None), 0, GLANCE)?
-                != Answer::Unsatisfiable
+                != Satisfiability::Unsatisfiable
             {
                 obligations.push(question);
             }

@@ -5,7 +5,7 @@ use crate::obligation::Question;
 use crate::prove::{FIRST_ATTEMPT, Verdict};
 use crate::search::Search;
 use crate::smt::Encoder;
-use crate::solver::{Answer, Solver};
+use crate::solver::{Satisfiability, Solver};
 use crate::syntax::{Action, ClaimKind, Protocol, Target};
 use anyhow::Result;
 
@@ -30,7 +30,7 @@ impl Protocol {
             ));
         }
         let script = Encoder::script(self, Question::Consistency, None);
-        Ok(if solver.ask(&script, 0, FIRST_ATTEMPT)? == Answer::Unsatisfiable {
+        Ok(if solver.ask(&script, 0, FIRST_ATTEMPT)? == Satisfiability::Unsatisfiable {
             (
                 Verdict::Vacuous,
                 format!("no run reaches `{name}`, because the axioms contradict each other\n"),
@@ -59,7 +59,7 @@ impl Protocol {
         let mut found = search(target.steps).small()?;
         if found.is_none() {
             let script = Encoder::script(self, Question::Allowed(target), None);
-            if solver.ask(&script, 0, FIRST_ATTEMPT)? == Answer::Unsatisfiable {
+            if solver.ask(&script, 0, FIRST_ATTEMPT)? == Satisfiability::Unsatisfiable {
                 return self.explain_unreachable(solver, name);
             }
             found = search(target.steps).large()?;

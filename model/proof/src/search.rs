@@ -3,7 +3,7 @@
 use crate::instance::{Extent, Instance, SIZE_MAX};
 use crate::obligation::Question;
 use crate::smt::{Encoder, has_element};
-use crate::solver::{Answer, Solver};
+use crate::solver::{Satisfiability, Solver};
 use crate::syntax::{Meaning, Protocol};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
@@ -51,9 +51,9 @@ impl Search<'_> {
     }
 
     /// Runs the script for an instance, followed by some commands.
-    pub(crate) fn ask(&self, instance: &Instance, commands: &str) -> Result<Answer> {
+    pub(crate) fn ask(&self, instance: &Instance, commands: &str) -> Result<Satisfiability> {
         if self.solver.is_out_of_time() || self.terms(instance) > TERMS_MAX {
-            return Ok(Answer::Unknown);
+            return Ok(Satisfiability::Unknown);
         }
         let script = Encoder::script(self.protocol, self.question, Some(instance)) + commands;
         let is_finite = instance.extents.iter().all(|it| it.is_finite());
@@ -69,7 +69,9 @@ impl Search<'_> {
     ) -> Result<Option<BTreeMap<String, u64>>> {
         let commands: String =
             terms.iter().flat_map(|term| ["(get-value (", term, "))\n"]).collect();
-        let Answer::Satisfiable(output) = self.ask(instance, &commands)? else { return Ok(None) };
+        let Satisfiability::Satisfiable(output) = self.ask(instance, &commands)? else {
+            return Ok(None);
+        };
         let values = output.split("((").skip(1).map(number_of).collect::<Result<Vec<u64>>>()?;
         ensure!(
             values.len() == terms.len(),

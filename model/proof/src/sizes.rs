@@ -9,7 +9,7 @@ use crate::instance::{Extent, SIZE_MAX};
 use crate::obligation::Question;
 use crate::search::Search;
 use crate::smt::Encoder;
-use crate::solver::{Answer, Solver};
+use crate::solver::{Satisfiability, Solver};
 use crate::syntax::{Claim, ClaimKind, Expression, Operator, Protocol, Sort, Variable};
 use anyhow::Result;
 use std::time::Duration;
@@ -97,7 +97,7 @@ impl Protocol {
         let mut large = self.clone();
         large.claims.extend(self.open_sorts().map(has_three));
         let script = Encoder::script(&large, Question::Consistency, None);
-        Ok(solver.ask(&script, 0, TOGETHER_TIME_LIMIT)? == Answer::Unsatisfiable)
+        Ok(solver.ask(&script, 0, TOGETHER_TIME_LIMIT)? == Satisfiability::Unsatisfiable)
     }
 }
 
@@ -122,9 +122,9 @@ impl Trial<'_> {
         }
         let open = protocol.instance(|_| Extent::Any).with(sort, Extent::Exactly(size));
         Ok(match self.search.ask(&open, "")? {
-            Answer::Satisfiable(_) => Some(true),
-            Answer::Unsatisfiable => Some(false),
-            Answer::Unknown => None,
+            Satisfiability::Satisfiable(_) => Some(true),
+            Satisfiability::Unsatisfiable => Some(false),
+            Satisfiability::Unknown => None,
         })
     }
 

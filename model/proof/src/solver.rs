@@ -36,7 +36,7 @@ pub struct Solver {
 
 /// A solver's answer for a script.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Satisfiability {
     /// The script is satisfiable. The string is the output of the commands after `check-sat`.
     Satisfiable(String),
     Unsatisfiable,
@@ -91,7 +91,7 @@ impl Solver {
 
     /// Returns whether the deadline has passed.
     #[must_use]
-    pub fn is_out_of_time(&self) -> bool {
+    pub(crate) fn is_out_of_time(&self) -> bool {
         self.time_left().is_zero()
     }
 
@@ -111,9 +111,14 @@ impl Solver {
     }
 
     /// Runs a script. Each value of `attempt` selects different heuristics.
-    pub(crate) fn ask(&self, script: &str, attempt: u32, time_limit: Duration) -> Result<Answer> {
+    pub(crate) fn ask(
+        &self,
+        script: &str,
+        attempt: u32,
+        time_limit: Duration,
+    ) -> Result<Satisfiability> {
         if self.is_out_of_time() {
-            return Ok(Answer::Unknown);
+            return Ok(Satisfiability::Unknown);
         }
         let mut command = Command::new(&self.program);
         let time_limit = time_limit.min(self.time_limit);
@@ -146,16 +151,16 @@ impl Solver {
         else {
             child.kill()?;
             child.wait()?;
-            return Ok(Answer::Unknown);
+            return Ok(Satisfiability::Unknown);
         };
         let (said, status) = (said?, child.wait()?);
         // Accept an answer only on the first line, because the solver prints any errors in the
         // script before its answer.
         let (answer, rest) = said.split_once('\n').unwrap_or((&said, ""));
         match answer.split(' ').next().unwrap_or_default() {
-            "sat" => Ok(Answer::Satisfiable(rest.to_owned())),
-            "unsat" => Ok(Answer::Unsatisfiable),
-            "unknown" | "timeout" => Ok(Answer::Unknown),
+            "sat" => Ok(Satisfiability::Satisfiable(rest.to_owned())),
+            "unsat" => Ok(Satisfiability::Unsatisfiable),
+            "unknown" | "timeout" => Ok(Satisfiability::Unknown),
             _ => {
                 let complaint = errors.recv()??;
                 bail!("the solver {name} gave no answer ({status}): {answer} {}", complaint.trim())

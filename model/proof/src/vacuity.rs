@@ -6,7 +6,7 @@ use crate::obligation::Question;
 use crate::prove::first_result;
 use crate::search::Search;
 use crate::smt::Encoder;
-use crate::solver::{Answer, Solver};
+use crate::solver::{Satisfiability, Solver};
 use crate::syntax::{Action, Claim, ClaimKind, Expression, Meaning, Operator, Protocol, Variable};
 use anyhow::Result;
 use std::time::Duration;
@@ -84,7 +84,8 @@ impl Protocol {
                 let own: Vec<_> = questions.iter().filter(|it| it.goal() == Some(goal)).collect();
                 let failure = first_result(&own, solver.threads, |&&question| {
                     let script = Encoder::script(&extended, question, None);
-                    Ok((solver.ask(&script, 0, TIME_LIMIT)? != Answer::Unsatisfiable).then_some(()))
+                    Ok((solver.ask(&script, 0, TIME_LIMIT)? != Satisfiability::Unsatisfiable)
+                        .then_some(()))
                 })?;
                 kept.extend(failure.is_none().then(|| conjecture.clone()));
             }

@@ -16,6 +16,7 @@
 
 use crate::diagram::wrap;
 use crate::{Step, Trace, count_steps};
+use maud::Render;
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
@@ -78,7 +79,7 @@ struct Picture {
 /// property in the last state.
 #[must_use]
 pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
-    let (model, about, verdict) = (escape(&trace.model), escape(about), escape(verdict));
+    let (model, about, verdict) = (trace.model.render().0, about.render().0, verdict.render().0);
     let (stem, cycle) = trace.parts();
     let steps = stem.len() + cycle.len();
     let end =
@@ -99,15 +100,13 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
     )
 }
 
-/// Renders only the SVG picture, for embedding in other pages.
-#[must_use]
-pub fn svg(trace: &Trace) -> String {
+/// Renders the SVG picture of a finished run.
+fn svg(trace: &Trace) -> String {
     draw(trace).finish(true)
 }
 
 /// Renders the SVG picture of an unfinished run. A message that has not arrived is drawn as in
 /// flight rather than lost.
-#[doc(hidden)]
 #[must_use]
 pub fn svg_so_far(trace: &Trace) -> String {
     draw(trace).finish(false)
@@ -240,7 +239,7 @@ impl Picture {
         let x = lifeline(node) + 12;
         for line in wrap(text, CHARACTERS) {
             let width = line.chars().count() * CHARACTER_TENTHS / 10;
-            let (top, base, line) = (self.down - 7, self.down + 4, escape(&line));
+            let (top, base, line) = (self.down - 7, self.down + 4, line.render().0);
             let _ = writeln!(
                 self.words,
                 "<rect class=\"ground\" x=\"{x}\" y=\"{top}\" width=\"{width}\" height=\"14\"/>\
@@ -267,20 +266,6 @@ fn sends(note: &str) -> Option<(Vec<u8>, &str)> {
     let (receivers, what) = note.strip_prefix("sends to ")?.split_once(": ")?;
     let receivers: Result<Vec<u8>, _> = receivers.split(", ").map(str::parse).collect();
     Some((receivers.ok()?, what))
-}
-
-/// Escapes text for XML, such as a JUnit report, and drops the characters that XML cannot hold.
-#[doc(hidden)]
-#[must_use]
-pub fn escape_xml(text: &str) -> String {
-    let is_allowed = |it: &char| {
-        !matches!(it, '\u{fffe}' | '\u{ffff}') && (!it.is_control() || "\n\t".contains(*it))
-    };
-    escape(&text.chars().filter(is_allowed).collect::<String>())
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 #[cfg(test)]
@@ -323,7 +308,6 @@ mod tests {
         assert_eq!(page.matches("<line class=\"lost\"").count(), 1);
         assert!(page.contains("commit 2</text>"), "a long label is wrapped, not cut");
         assert!(page.contains("&lt;&amp;&gt;") && !page.contains("<&>"));
-        assert_eq!(escape_xml("a\u{1b}<\u{ffff}\n"), "a&lt;\n");
         assert!(!page.contains("src=") && !page.contains("href="), "it needs nothing else");
     }
 }

@@ -65,6 +65,16 @@ pub struct Step {
     pub notes: Vec<String>,
 }
 
+/// Formats the step on one line, with the node at which it happens and without its notes.
+impl std::fmt::Display for Step {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.from {
+            Some(from) => write!(f, "{from} to {}: {}", self.node, self.what),
+            None => write!(f, "node {}: {}", self.node, self.what),
+        }
+    }
+}
+
 /// Why a text is not a trace.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -7,6 +7,7 @@ use crate::world::clock::Clocks;
 use crate::world::node::{Fsync, Node};
 use crate::world::protocol::{Bounded, Property, Protocol, Snapshot};
 use ringleader_core::ids::{ReplicaId, RequestId};
+use ringleader_core::quorum::ReplicaSet;
 
 /// Up to seven nodes that run the same [`Process`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,8 +87,8 @@ impl<T: Process> Protocol for Cluster<T> {
         self.nodes
     }
 
-    fn interchangeable(&self) -> u8 {
-        self.interchangeable
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
+        vec![ReplicaSet::first(self.interchangeable)]
     }
 
     fn config(&self, id: ReplicaId) -> Setup<T::Config> {

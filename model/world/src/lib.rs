@@ -52,4 +52,4 @@ pub use ringleader_engine::spec::NO_PANIC;
 pub use ringleader_engine::{self as engine, Adjustable, Tier, main};
 pub use spec::WorldSpec;
 pub use world::{ACTION_KINDS, Action, Bounds, Envelope, NO_HALT, NODES_MAX, State, World};
-pub use world::{clock, either, explore, node, protocol};
+pub use world::{clock, node, protocol};

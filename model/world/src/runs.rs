@@ -70,8 +70,6 @@ impl fmt::Debug for Move {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.fate {
             _ if self.interruption.is_some() => f.write_str("Interrupt"),
-            Fate::Plain | Fate::Arrives if self.action.is_stop() => f.write_str("Stop"),
-            Fate::Plain | Fate::Arrives if self.action.is_run_ahead() => f.write_str("RunAhead"),
             Fate::Plain | Fate::Arrives => self.action.fmt(f),
             Fate::Duplicated => f.write_str("Duplicate"),
             Fate::Lost => f.write_str("Lose"),
@@ -83,7 +81,14 @@ impl Move {
     fn is_reliable(&self) -> bool {
         matches!(self.fate, Fate::Plain | Fate::Arrives)
             && self.interruption.is_none()
-            && !matches!(self.action, Action::Crash(_) | Action::Pause(_) | Action::Cut(..))
+            && !matches!(
+                self.action,
+                Action::Crash(_)
+                    | Action::Pause(_)
+                    | Action::Cut(..)
+                    | Action::Stop(_)
+                    | Action::RunAhead(_)
+            )
     }
 }
 
@@ -178,7 +183,7 @@ impl<P: Protocol> Runs<P> {
         }
         let is_own = |it: &Action| matches!(*it, Action::Deliver { from, .. } if from == id);
         let earlier: Vec<_> = world.arrivals(state).filter(is_own).collect();
-        if it.action.is_stop() {
+        if it.action == Action::Stop(id) {
             // A node that is still in its initial state may be stopped partway through its first
             // start. A crash there needs no separate move, because the node would simply start
             // again.
@@ -188,7 +193,8 @@ impl<P: Protocol> Runs<P> {
             moves.extend(self.subsets(state, sends).map(|unsent| with(it.fate, None, unsent)));
         } else if let Some(next) = self.after(state, &it.action, it.fate) {
             let crash = (world.crashes_left(&next) > 0).then_some(Action::Crash(id));
-            for fault in crash.into_iter().chain(world.may_stop(&next).then(|| Action::stop(id))) {
+            for fault in crash.into_iter().chain(world.may_stop(&next).then_some(Action::Stop(id)))
+            {
                 let sends = world.arrivals(&next).filter(|it| is_own(it) && !earlier.contains(it));
                 moves.extend(
                     self.subsets(state, sends)

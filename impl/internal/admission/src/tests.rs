@@ -19,7 +19,7 @@ use ringleader_cluster::store::{Start, Store};
 use ringleader_config::admission::Settings;
 use ringleader_config::{Config, Replica};
 use ringleader_core::ids::Tick;
-use ringleader_database_models::generate::{Implementation, Tests};
+use ringleader_engine::generate::{Implementation, Tests};
 use ringleader_item::{
     BillingMode, Capacity, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription,
     TableId, TableName, TableOptions,

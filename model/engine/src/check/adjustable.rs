@@ -1,6 +1,6 @@
 //! [`Adjustable`]: a model whose bounds can be set on the command line.
 
-use super::{Answer, Listed, Options, Progress, Query, ReplayError, Replayed, Report};
+use super::{Listed, Options, Progress, ReplayError, Replayed, Report};
 use crate::Tier;
 use crate::search::{RandomWalk, WalkReport};
 use crate::spec::{Parameter, Parameters, Remake};
@@ -87,8 +87,7 @@ impl Listed for Adjustable {
         fn pinned_at() -> Option<&'static Location<'static>>;
         fn nodes() -> u8;
         fn judges_states(property: &str) -> bool;
-        fn check(property: Option<&str>, options: Options, progress: &mut dyn FnMut(Progress)) -> Report;
-        fn answer(query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer;
+        fn check(options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report;
         fn roam(how: RandomWalk, progress: &mut dyn FnMut(u64)) -> (WalkReport, Option<(&'static str, Trace)>);
         fn replay(trace: &Trace) -> Result<Replayed, ReplayError>;
         fn is_example(trace: &Trace) -> bool;

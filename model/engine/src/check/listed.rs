@@ -1,10 +1,10 @@
 //! The trait through which the command line uses a model, and the results of a replay.
 
-use super::{Answer, Options, Progress, Query, Report, Verdict};
+use super::{Options, Progress, Report};
 use crate::Tier;
 use crate::search::{RandomWalk, WalkReport};
 use crate::spec::Parameter;
-use ringleader_trace::{Step, Trace};
+use ringleader_trace::Trace;
 use std::net::SocketAddr;
 use std::panic::Location;
 
@@ -65,13 +65,8 @@ pub trait Listed {
     /// Returns whether `property` is about single states, so that the last state of a trace shows
     /// the violation.
     fn judges_states(&self, property: &str) -> bool;
-    /// Explores the model. If `property` is given, checks only that property.
-    fn check(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report;
+    /// Explores the model.
+    fn check(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report;
     /// Takes random walks through the model. Returns a report and, if a walk violated a property,
     /// the property's name and the trace.
     fn roam(
@@ -91,32 +86,16 @@ pub trait Listed {
     ///
     /// If the address cannot be used.
     fn explore(&self, address: SocketAddr);
-
-    // The remaining methods are for the command line. They are not part of the stable interface.
-
-    /// Explores the model like [`Self::check`], but supports more options.
-    #[doc(hidden)]
-    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        if query.is_plain() {
-            return self.check(query.property, query.options.clone(), progress).into();
-        }
-        let why =
-            "this kind of model takes none of --max-depth, --all-violations and --distrust-hash";
-        Verdict::Unusable { why: why.to_owned() }.into()
-    }
     /// Returns the names of the model's `sometimes` properties.
-    #[doc(hidden)]
     fn situations(&self) -> Vec<&'static str> {
         Vec::new()
     }
     /// Returns whether the trace leads to a state that satisfies the trace's property, which is one
     /// of [`Self::situations`].
-    #[doc(hidden)]
     fn is_example(&self, _trace: &Trace) -> bool {
         false
     }
     /// Returns the bounds that [`Self::adjusted`] can change.
-    #[doc(hidden)]
     fn parameters(&self) -> Vec<Parameter> {
         Vec::new()
     }
@@ -126,12 +105,10 @@ pub trait Listed {
     /// # Errors
     ///
     /// If the model has no such bound, or does not accept its value.
-    #[doc(hidden)]
     fn adjusted(&self, _choices: &[(String, u64)]) -> Result<Box<dyn Listed>, String> {
         Err("its bounds cannot be changed".to_owned())
     }
     /// Returns the source location of the call that pins the model's state count.
-    #[doc(hidden)]
     fn pinned_at(&self) -> Option<&'static Location<'static>> {
         None
     }
@@ -163,14 +140,4 @@ pub struct Replayed {
     pub trace: Trace,
     /// The properties that the last state, the last step or the lasso violates.
     pub violated: Vec<&'static str>,
-}
-
-/// Formats a step on one line, including the node at which it happens.
-#[doc(hidden)]
-#[must_use]
-pub fn show(step: &Step) -> String {
-    match step.from {
-        Some(from) => format!("{from} to {}: {}", step.node, step.what),
-        None => format!("node {}: {}", step.node, step.what),
-    }
 }

@@ -3,15 +3,11 @@
 
 mod adjustable;
 mod listed;
-mod query;
-mod reduction;
 mod report;
-pub mod specs;
+mod specs;
 
 pub use crate::search::limits::Resource;
+pub use crate::search::options::{Engine, Options, Reduction};
 pub use adjustable::Adjustable;
-pub use listed::{Listed, ReplayError, Replayed, show};
-#[doc(hidden)]
-pub use query::{Answer, Query};
-pub use reduction::Reduction;
-pub use report::{CENTURY, Engine, Options, Progress, Report, Verdict, cpu_since, cpu_time};
+pub use listed::{Listed, ReplayError, Replayed};
+pub use report::{Progress, Report, Verdict, cpu_since, cpu_time};

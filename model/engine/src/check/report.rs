@@ -1,70 +1,8 @@
-//! The options of a check, and its report.
+//! The report of a check.
 
-use super::Resource;
-use crate::search::fingerprint::Width;
-use crate::search::{Checkpoint, Limits, Settings};
-use crate::spec::CUT;
+use crate::search::limits::Resource;
 use ringleader_trace::Trace;
 use std::time::Duration;
-
-/// How a search is run.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// The search engine.
-    pub engine: Engine,
-    /// How many threads explore.
-    pub threads: usize,
-    /// The time after which the search gives up.
-    pub time_limit: Option<Duration>,
-    /// The resident memory, in bytes, at which the search gives up. Only the built-in engine uses
-    /// this field and the fields below it.
-    pub memory_bytes_max: Option<usize>,
-    /// The width of state fingerprints.
-    pub width: Width,
-    /// Whether to merge states that differ only in names, if the model declares them symmetric.
-    pub symmetry: bool,
-    /// The checkpoint file from which the search resumes and to which it saves its progress.
-    pub checkpoint: Option<Checkpoint>,
-}
-
-/// The search engine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Engine {
-    /// The built-in engine, [`crate::search`]. The first counterexample that it finds is a shortest
-    /// one.
-    Own,
-    /// Stateright's breadth-first search, which serves as the reference for state counts.
-    Stateright,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Self {
-            engine: Engine::Own,
-            threads,
-            time_limit: None,
-            memory_bytes_max: None,
-            width: Width::Narrow,
-            symmetry: true,
-            checkpoint: None,
-        }
-    }
-}
-
-impl Options {
-    /// Returns the settings for the built-in engine.
-    #[must_use]
-    pub fn settings(&self) -> Settings {
-        let limits = Limits { time: self.time_limit, memory_bytes: self.memory_bytes_max };
-        Settings {
-            threads: self.threads,
-            width: self.width,
-            limits,
-            checkpoint: self.checkpoint.clone(),
-        }
-    }
-}
 
 /// The progress of a search.
 #[derive(Clone, Copy, Debug)]
@@ -99,6 +37,8 @@ pub struct Report {
     /// The probability that two states had the same fingerprint, so that one was missed. `None` if
     /// whole states are compared.
     pub collision_odds: Option<f64>,
+    /// What the verdict assumes or leaves out, besides the model's bounds.
+    pub notes: Vec<String>,
 }
 
 /// How a search ended.
@@ -124,37 +64,29 @@ pub enum Verdict {
         /// The resource that ran out.
         out_of: Resource,
     },
-    /// The search could not start or continue, or its result is [undecided](Verdict::undecided).
+    /// Nothing is violated up to [`Options::depth_max`](super::Options::depth_max), and there are
+    /// deeper states.
+    Cut {
+        /// The depth limit.
+        depth: usize,
+    },
+    /// Neither a pass nor a counterexample can be trusted.
+    Undecided {
+        /// What was not checked, and why.
+        why: String,
+    },
+    /// The checkpoint cannot be read or written, is in use, or belongs to another search.
     Unusable {
-        /// The reason: a problem with the checkpoint, or a description of what was not checked.
+        /// The problem with the checkpoint.
         why: String,
     },
 }
 
-/// The prefix of `why` that marks an undecided verdict. [`Verdict`] is part of the released API, so
-/// it cannot get a new variant.
-const UNDECIDED: &str = "undecided: ";
-
 impl Verdict {
-    /// Returns the verdict for a check that found no violation but cannot confirm that the
-    /// properties hold.
-    #[must_use]
-    pub fn undecided(why: &str) -> Self {
-        Self::Unusable { why: format!("{UNDECIDED}{why}") }
-    }
-
-    /// Returns what was left unchecked, if the verdict is [undecided](Self::undecided).
+    /// Returns the reason, if the verdict is [`Undecided`](Self::Undecided).
     #[must_use]
     pub fn why_undecided(&self) -> Option<&str> {
-        let Self::Unusable { why } = self else { return None };
-        why.strip_prefix(UNDECIDED)
-    }
-
-    /// Returns whether the verdict is undecided only because the search reached a depth limit.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_cut(&self) -> bool {
-        self.why_undecided().is_some_and(|it| it.starts_with(CUT))
+        if let Self::Undecided { why } = self { Some(why) } else { None }
     }
 }
 
@@ -172,17 +104,12 @@ impl Report {
             coverage: Vec::new(),
             bytes_max: None,
             collision_odds: None,
+            notes: Vec::new(),
         }
     }
 }
 
-/// The longest time limit to pass to stateright. Stateright adds the limit to the current time, so
-/// a longer limit could overflow.
-#[doc(hidden)]
-pub const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
-
 /// Returns the CPU time used since `before`.
-#[doc(hidden)]
 #[must_use]
 pub fn cpu_since(before: Option<Duration>) -> Option<Duration> {
     Some(cpu_time()?.saturating_sub(before?))
@@ -190,7 +117,6 @@ pub fn cpu_since(before: Option<Duration>) -> Option<Duration> {
 
 /// Returns the user and kernel CPU time of all threads of this process, if the operating system
 /// reports it.
-#[doc(hidden)]
 #[must_use]
 pub fn cpu_time() -> Option<Duration> {
     /// The unit of the times in `/proc/self/stat`, regardless of the kernel's timer frequency.

@@ -1,16 +1,14 @@
 //! Checks, samples and replays a [`Spec`].
 
 use super::{
-    Answer, CENTURY, Engine, Listed, Options, Progress, Query, ReplayError, Replayed, Report,
-    Resource, Verdict, cpu_since, cpu_time, show,
+    Engine, Listed, Options, Progress, ReplayError, Replayed, Report, Resource, Verdict, cpu_since,
+    cpu_time,
 };
 use crate::search::fingerprint::{Width, collision_odds};
 use crate::search::random::Random;
 use crate::search::{self, RandomWalk, WalkReport};
-use crate::spec::{
-    Ending, Limited, NO_PANIC, Outcome, Parameter, Parameters, Settings, Spec, Tier,
-};
-use ringleader_trace::Trace;
+use crate::spec::{Ending, Limited, NO_PANIC, Outcome, Parameter, Parameters, Spec, Tier};
+use ringleader_trace::{Step, Trace};
 use stateright::{Expectation, Model};
 use std::net::SocketAddr;
 use std::panic::Location;
@@ -21,27 +19,12 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// The maximum number of steps in one random walk.
 const WALK_STEPS_MAX: usize = 1_000;
 
-/// Explores a model. If `property` is given, checks only that property.
-pub fn check(
-    spec: &Spec,
-    property: Option<&str>,
-    options: &Options,
-    progress: &mut dyn FnMut(Progress),
-) -> Report {
-    spec.answer(&Query::new(property, options.clone()), progress).report
-}
-
-fn by_own_engine(
-    spec: &Spec,
-    settings: Settings<'_>,
-    options: &Options,
-    progress: &mut dyn FnMut(Progress),
-) -> Answer {
-    let mut how = options.settings();
-    if let Some(at) = &mut how.checkpoint {
-        let Settings { property, symmetry, depth_max, by_debug, .. } = settings;
+fn by_own_engine(spec: &Spec, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+    let mut options = options.clone();
+    let Options { property, symmetry, depth_max, distrusts_hash, .. } = options;
+    if let Some(at) = &mut options.checkpoint {
         let names = if symmetry { "" } else { "; symmetry off" };
-        let forms = if by_debug { "; by `Debug`" } else { "" };
+        let forms = if distrusts_hash { "; by `Debug`" } else { "" };
         let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
         at.identity = format!("{}: {}; {property:?}{names}{forms}{depth}", spec.name, spec.bounds);
     }
@@ -51,71 +34,29 @@ fn by_own_engine(
             depth: it.depth,
         });
     };
-    match spec.search_within(settings, &how, &mut show) {
+    match spec.search_within(&options, &mut show) {
         Ok(Limited { outcome, out_of, elapsed, bytes_max }) => {
-            let mut answer = answer(outcome, out_of.unwrap_or(Resource::Time), settings.width);
-            (answer.report.elapsed, answer.report.bytes_max) = (elapsed, Some(bytes_max));
-            answer
+            let report = report(outcome, out_of.unwrap_or(Resource::Time), options.width);
+            Report { elapsed, bytes_max: Some(bytes_max), ..report }
         }
-        Err(error) => Verdict::Unusable { why: error.to_string() }.into(),
+        Err(error) => Report::empty(Verdict::Unusable { why: error.to_string() }),
     }
 }
 
 /// Converts the outcome of a search into a report. `out_of` is the resource to report if the search
 /// was stopped.
-fn answer(outcome: Outcome, out_of: Resource, width: Width) -> Answer {
+fn report(outcome: Outcome, out_of: Resource, width: Width) -> Report {
     let Outcome { states, transitions, depth, ending, coverage, notes } = outcome;
     let verdict = match ending {
         Ending::Holds => Verdict::Holds,
         Ending::Violated { property, trace } => Verdict::Violated { property, trace },
         Ending::Vacuous { missing } => Verdict::Vacuous { missing },
-        Ending::Undecided { why } => Verdict::undecided(&why),
+        Ending::Cut { depth } => Verdict::Cut { depth },
+        Ending::Undecided { why } => Verdict::Undecided { why },
         Ending::Stopped => Verdict::Incomplete { out_of },
     };
     let collision_odds = Some(collision_odds(states as u64, width));
-    let report =
-        Report { states, transitions, depth, coverage, collision_odds, ..Report::empty(verdict) };
-    Answer { report, notes }
-}
-
-/// Walks through a model at random, on one thread, until a state or a step violates a property.
-pub fn random_walk(
-    spec: &Spec,
-    how: RandomWalk,
-    progress: &mut dyn FnMut(u64),
-) -> (WalkReport, Option<(&'static str, Trace)>) {
-    let mut report = WalkReport { steps: 0, walks: 0, longest: 0, violated: None };
-    let mut reported = Instant::now();
-    while report.steps < how.steps
-        && let Some(walk) = spec.walk(&mut Random::nth(how.seed, report.walks), WALK_STEPS_MAX)
-    {
-        report.walks += 1;
-        report.steps += walk.steps().max(1) as u64;
-        report.longest = report.longest.max(walk.steps() as u64);
-        if let Some(&property) = walk.violated.first() {
-            return (report, Some((property, spec.narrate_walk(property, &walk))));
-        }
-        if reported.elapsed() > REPORT_EVERY {
-            reported = Instant::now();
-            progress(report.steps);
-        }
-    }
-    (report, None)
-}
-
-/// Replays the steps of a trace from every initial state that allows them. If the trace is a lasso,
-/// its property counts as violated if the cycle still closes and is fair.
-///
-/// # Errors
-///
-/// If a step is not possible at its position in the trace.
-pub fn replay(spec: &Spec, trace: &Trace) -> Result<Replayed, ReplayError> {
-    let rerun = spec.rerun(trace).map_err(|(at, possible)| ReplayError {
-        step: at + 1,
-        wanted: trace.steps.get(at).map_or_else(|| "an initial state".to_owned(), show),
-        possible: possible.iter().map(show).collect(),
-    })?;
-    Ok(Replayed { trace: rerun.trace, violated: rerun.violated })
+    Report { states, transitions, depth, coverage, collision_odds, notes, ..Report::empty(verdict) }
 }
 
 impl Listed for Spec {
@@ -179,65 +120,60 @@ impl Listed for Spec {
         !self.is_liveness(property)
     }
 
-    fn check(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        check(self, property, &options, progress)
+    fn check(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+        let (started, before) = (Instant::now(), cpu_time());
+        let report =
+            if options.engine == Engine::Own || options.is_example || options.distrusts_hash {
+                by_own_engine(self, options, progress)
+            } else {
+                let report =
+                    report(self.check_with_stateright(options), Resource::Time, Width::Narrow);
+                Report { elapsed: started.elapsed(), ..report }
+            };
+        Report { cpu: cpu_since(before), ..report }
     }
 
+    /// Walks on one thread, until a state or a step violates a property.
     fn roam(
         &self,
         how: RandomWalk,
         progress: &mut dyn FnMut(u64),
     ) -> (WalkReport, Option<(&'static str, Trace)>) {
-        random_walk(self, how, progress)
+        let mut report = WalkReport { steps: 0, walks: 0, longest: 0, violated: None };
+        let mut reported = Instant::now();
+        while report.steps < how.steps
+            && let Some(walk) = self.walk(&mut Random::nth(how.seed, report.walks), WALK_STEPS_MAX)
+        {
+            report.walks += 1;
+            report.steps += walk.steps().max(1) as u64;
+            report.longest = report.longest.max(walk.steps() as u64);
+            if let Some(&property) = walk.violated.first() {
+                return (report, Some((property, self.narrate_walk(property, &walk))));
+            }
+            if reported.elapsed() > REPORT_EVERY {
+                reported = Instant::now();
+                progress(report.steps);
+            }
+        }
+        (report, None)
     }
 
+    /// Replays from every initial state that allows the steps. If the trace is a lasso, its property
+    /// counts as violated if the cycle still closes and is fair.
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
-        replay(self, trace)
+        let rerun = self.rerun(trace).map_err(|(at, possible)| ReplayError {
+            step: at + 1,
+            wanted: trace
+                .steps
+                .get(at)
+                .map_or_else(|| "an initial state".to_owned(), Step::to_string),
+            possible: possible.iter().map(Step::to_string).collect(),
+        })?;
+        Ok(Replayed { trace: rerun.trace, violated: rerun.violated })
     }
 
     fn explore(&self, address: SocketAddr) {
         let _ = self.model.clone().checker().serve(address);
-    }
-
-    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        let before = cpu_time();
-        let Query {
-            property,
-            ref options,
-            depth_max,
-            ref ignored,
-            is_example,
-            distrusts_hash: by_debug,
-            added_reductions: _,
-            removed_reductions: _,
-        } = *query;
-        let Options { threads, symmetry, width, .. } = *options;
-        let settings = Settings {
-            property,
-            threads,
-            symmetry,
-            width,
-            depth_max,
-            by_debug,
-            ignored,
-            is_example,
-        };
-        let mut answer = if options.engine == Engine::Own || is_example || by_debug {
-            by_own_engine(self, settings, options, progress)
-        } else {
-            let (started, limit) = (Instant::now(), options.time_limit.map(|it| it.min(CENTURY)));
-            let mut answer =
-                answer(self.check_with_stateright(settings, limit), Resource::Time, Width::Narrow);
-            answer.report.elapsed = started.elapsed();
-            answer
-        };
-        answer.report.cpu = cpu_since(before);
-        answer
     }
 
     fn situations(&self) -> Vec<&'static str> {

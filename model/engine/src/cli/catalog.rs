@@ -58,7 +58,6 @@ impl Catalog {
     }
 
     /// Names the file that `--repin` rewrites. Each of its lines holds a model's name and its number of states.
-    #[doc(hidden)]
     pub fn pinned_in(self, file: impl Into<PathBuf>) -> Self {
         Self { pins: Some(file.into()), ..self }
     }

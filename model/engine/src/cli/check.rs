@@ -2,12 +2,13 @@
 
 use super::bounds::{Bounds, Chosen};
 use super::describe::{describe, write_trace};
+use super::junit::junit;
 use super::list::{Tier, claimed, evaluated};
 use super::output::{Meter, counted, remark, say};
 use super::repin::repin;
-use super::verdicts::{Checked, Shown, describe_sum, document, junit, overall, verdict_name};
+use super::verdicts::{Checked, Shown, cut_at, describe_sum, document, overall, verdict_name};
 use super::{Catalog, selection};
-use crate::check::{Answer, Engine, Options, Query, Reduction, Verdict};
+use crate::check::{Engine, Options, Reduction, Report, Verdict};
 use crate::search::Checkpoint;
 use crate::search::fingerprint::Width;
 use crate::search::panics::message_of;
@@ -59,8 +60,8 @@ pub struct Check {
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// The search engine. The built-in one always decides liveness properties.
-    #[arg(long, value_enum, default_value_t = EngineName::Own)]
-    engine: EngineName,
+    #[arg(long, value_enum, default_value_t = Engine::Own)]
+    engine: Engine,
     /// Use 128-bit fingerprints instead of 64-bit: 16 bytes per state, and negligible collision odds.
     #[arg(long)]
     wide: bool,
@@ -93,14 +94,6 @@ pub struct Check {
     coverage: bool,
     #[command(flatten)]
     changes: Bounds,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum EngineName {
-    /// The built-in engine: finds a shortest counterexample first; supports limits and checkpoints.
-    Own,
-    /// Stateright's checker, the reference for state counts. No memory limit; a time limit needs several threads.
-    Stateright,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -144,7 +137,7 @@ impl Check {
             say(&describe_sum(&checked))?;
         }
         if let Some(path) = &self.junit {
-            std::fs::write(path, junit(&checked))
+            std::fs::write(path, junit(&checked)?)
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
         Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
@@ -165,7 +158,7 @@ impl Check {
         if let Some(both) = self.reduce.iter().find(|it| self.no_reduce.contains(it)) {
             bail!("--reduce and --no-reduce both name {}", both.name());
         }
-        if self.engine == EngineName::Stateright {
+        if self.engine == Engine::Stateright {
             ensure!(
                 !self.wide && self.max_memory.is_none(),
                 "stateright has no --wide or --max-memory"
@@ -174,7 +167,7 @@ impl Check {
             let is_bound = self.time_limit.is_none() || self.options().threads > 1;
             ensure!(is_bound, "stateright keeps a --time-limit only on several --threads");
         }
-        if self.checkpoint.is_some() && (models.len() != 1 || self.engine != EngineName::Own) {
+        if self.checkpoint.is_some() && (models.len() != 1 || self.engine != Engine::Own) {
             bail!("--checkpoint is for one model and our own engine");
         }
         if self.repin && (self.symmetry == Symmetry::Off || models.iter().any(Chosen::is_adjusted))
@@ -217,12 +210,9 @@ impl Check {
         // No state can violate a `sometimes` property. If `--property` names one, run the full
         // check as well as the search for an example.
         let property = self.property.as_deref().filter(|it| evaluated.contains(it));
-        let mut query = Query::new(property, self.options());
-        query.depth_max = self.max_depth.map(|it| it as usize);
-        query.distrusts_hash = self.distrust_hash;
-        query.added_reductions.clone_from(&self.reduce);
-        query.removed_reductions.clone_from(&self.no_reduce);
-        let (Answer { mut report, mut notes }, has_panicked) = ask(model, &query)?;
+        let mut options = Options { property, ..self.options() };
+        let (mut report, has_panicked) = search(model, &options)?;
+        let notes = &mut report.notes;
         // A world reports a note for each requested reduction, so a missing note means that this
         // model is not a world.
         for reduction in self.reduce.iter().map(|it| it.name()) {
@@ -240,7 +230,7 @@ impl Check {
         let expected_count = self.symmetry == Symmetry::Off
             || !self.reduce.is_empty()
             || !self.no_reduce.is_empty()
-            || self.max_depth.is_some() && notes.iter().any(|it| it.contains(" is off: "))
+            || self.max_depth.is_some() && report.notes.iter().any(|it| it.contains(" is off: "))
             || self.distrust_hash
             || property.is_some() && !model.has_one_state_space()
             || !matches!(report.verdict, Verdict::Holds)
@@ -254,7 +244,6 @@ impl Check {
         let mut checked = Checked {
             model,
             report,
-            notes,
             properties,
             must_fail,
             trace,
@@ -264,17 +253,18 @@ impl Check {
             has_panicked,
         };
         // Only the first search uses the checkpoint.
-        query.options.checkpoint = None;
+        options.checkpoint = None;
         if self.all_violations {
-            self.find_further_violations(&mut checked, query.clone())?;
+            self.find_further_violations(&mut checked, options.clone())?;
         }
-        self.find_examples(catalog, &mut checked, query)?;
+        self.find_examples(catalog, &mut checked, options)?;
         if self.repin
             && has_new_count(&checked)
             && let Some(file) = repin(catalog, &**model, checked.report.states)?
         {
             checked.expected_count = true;
             checked
+                .report
                 .notes
                 .push(format!("pinned in {}; the next build has the new count", file.display()));
         }
@@ -289,7 +279,7 @@ impl Check {
     fn find_further_violations(
         &self,
         checked: &mut Checked<'_>,
-        mut query: Query<'_>,
+        mut options: Options<'_>,
     ) -> Result<()> {
         let Verdict::Violated { property: first, .. } = checked.report.verdict else {
             return Ok(());
@@ -298,21 +288,21 @@ impl Check {
         if checked.must_fail == Some(first) {
             return Ok(());
         }
-        query.ignored.push(first);
+        options.ignored.push(first);
         let rest = loop {
-            let (answer, _) = ask(checked.model, &query)?;
+            let (report, _) = search(checked.model, &options)?;
             // The first search found a violation, so its verdict rests on no assumptions. A search
             // that finds none may rest on some, so keep its notes.
-            if !matches!(answer.report.verdict, Verdict::Violated { .. }) {
+            if !matches!(report.verdict, Verdict::Violated { .. }) {
                 let new: Vec<_> =
-                    answer.notes.iter().filter(|it| !checked.notes.contains(it)).collect();
-                checked.notes.extend(
+                    report.notes.iter().filter(|it| !checked.report.notes.contains(it)).collect();
+                checked.report.notes.extend(
                     new.into_iter().map(|it| format!("in the search for other violations, {it}")),
                 );
             }
-            match answer.report.verdict {
-                Verdict::Violated { property, trace } if !query.ignored.contains(&property) => {
-                    query.ignored.push(property);
+            match report.verdict {
+                Verdict::Violated { property, trace } if !options.ignored.contains(&property) => {
+                    options.ignored.push(property);
                     checked.further.push(self.keep(checked.model, trace));
                 }
                 Verdict::Violated { property, .. } => {
@@ -324,10 +314,15 @@ impl Check {
                 Verdict::Incomplete { out_of } => {
                     break format!("the search for others ran out of {out_of}");
                 }
-                Verdict::Unusable { why } => break format!("the others are {why}"),
+                Verdict::Cut { depth } => {
+                    break format!("the others are undecided: {}", cut_at(depth));
+                }
+                Verdict::Undecided { why } | Verdict::Unusable { why } => {
+                    break format!("the others are undecided: {why}");
+                }
             }
         };
-        checked.notes.push(format!("violated: {}; {rest}", query.ignored.join(", ")));
+        checked.report.notes.push(format!("violated: {}; {rest}", options.ignored.join(", ")));
         Ok(())
     }
 
@@ -336,7 +331,7 @@ impl Check {
         &self,
         catalog: &Catalog,
         checked: &mut Checked<'_>,
-        query: Query<'_>,
+        options: Options<'_>,
     ) -> Result<()> {
         let mut situations = checked.model.situations();
         if !self.examples {
@@ -346,26 +341,23 @@ impl Check {
             if is_alone && !self.json && !situations.is_empty() && verdict_name(checked) == "holds"
             {
                 checked
+                    .report
                     .notes
                     .push(format!("--examples shows a path to: {}", situations.join("; ")));
             }
             situations
-                .retain(|it| query.property.is_none() && self.property.as_deref() == Some(it));
+                .retain(|it| options.property.is_none() && self.property.as_deref() == Some(it));
         }
-        let mut query = Query { is_example: true, ..query };
+        let mut options = Options { is_example: true, ..options };
         for situation in situations {
-            query.property = Some(situation);
-            match ask(checked.model, &query)?.0.report.verdict {
-                Verdict::Violated { property, trace } if property == situation => {
-                    checked.examples.push(self.keep(checked.model, trace));
-                }
-                Verdict::Violated { .. }
-                | Verdict::Holds
-                | Verdict::Vacuous { .. }
-                | Verdict::Incomplete { .. }
-                | Verdict::Unusable { .. } => {
-                    checked.notes.push(format!("no example was found of: {situation}"));
-                }
+            options.property = Some(situation);
+            if let Verdict::Violated { property, trace } =
+                search(checked.model, &options)?.0.verdict
+                && property == situation
+            {
+                checked.examples.push(self.keep(checked.model, trace));
+            } else {
+                checked.report.notes.push(format!("no example was found of: {situation}"));
             }
         }
         Ok(())
@@ -380,20 +372,22 @@ impl Check {
         Shown { trace, file }
     }
 
-    fn options(&self) -> Options {
+    fn options(&self) -> Options<'static> {
         let every = Duration::from_mins(1);
         let at = |path: &PathBuf| Checkpoint { path: path.clone(), identity: String::new(), every };
         Options {
-            engine: match self.engine {
-                EngineName::Own => Engine::Own,
-                EngineName::Stateright => Engine::Stateright,
-            },
+            depth_max: self.max_depth.map(|it| it as usize),
+            distrusts_hash: self.distrust_hash,
+            added_reductions: self.reduce.clone(),
+            removed_reductions: self.no_reduce.clone(),
+            engine: self.engine,
             time_limit: self.time_limit.map(Duration::from_secs),
             memory_bytes_max: self.max_memory,
             width: if self.wide { Width::Wide } else { Width::Narrow },
             symmetry: self.symmetry == Symmetry::On,
             checkpoint: self.checkpoint.as_ref().map(at),
             threads: self.threads.map_or_else(|| Options::default().threads, usize::from),
+            ..Options::default()
         }
     }
 }
@@ -407,25 +401,17 @@ fn has_new_count(checked: &Checked<'_>) -> bool {
 
 /// Runs one search and shows its progress. The returned flag is true if the search ended in a panic
 /// for which there is no trace.
-fn ask(model: &Chosen<'_>, query: &Query<'_>) -> Result<(Answer, bool)> {
+fn search(model: &Chosen<'_>, options: &Options<'_>) -> Result<(Report, bool)> {
     let mut meter = Meter::new(&model.title);
     // Models share no state, so the others can still be checked after a panic.
-    let result = catch_unwind(AssertUnwindSafe(|| model.answer(query, &mut |it| meter.show(it))));
+    let result = catch_unwind(AssertUnwindSafe(|| model.check(options, &mut |it| meter.show(it))));
     meter.finish();
     match result {
-        Ok(answer) => match &answer.report.verdict {
-            unusable @ Verdict::Unusable { why } if unusable.why_undecided().is_none() => {
-                bail!("{}: {why}", model.title)
-            }
-            Verdict::Unusable { .. }
-            | Verdict::Holds
-            | Verdict::Violated { .. }
-            | Verdict::Vacuous { .. }
-            | Verdict::Incomplete { .. } => Ok((answer, false)),
-        },
-        Err(panic) => Ok((
-            Verdict::undecided(&format!("the model panicked: {}", message_of(&*panic))).into(),
-            true,
-        )),
+        Ok(Report { verdict: Verdict::Unusable { why }, .. }) => bail!("{}: {why}", model.title),
+        Ok(report) => Ok((report, false)),
+        Err(panic) => {
+            let why = format!("the model panicked: {}", message_of(&*panic));
+            Ok((Report::empty(Verdict::Undecided { why }), true))
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Catalog;
 use super::output::{counted, grouped, program, remark};
-use super::verdicts::{Checked, Shown, cpu_seconds, describe_cost, length, verdict_label};
+use super::verdicts::{Checked, Shown, cpu_seconds, cut_at, describe_cost, length, verdict_label};
 use crate::check::{Listed, Report, Verdict};
 use crate::search::panics::{NO_PROPERTY_PANIC, ending_of};
 use crate::spec::LEFT_BOUNDARY;
@@ -102,7 +102,7 @@ pub(super) fn describe(catalog: &Catalog, checked: &Checked<'_>, has_coverage: b
             .push(format!("{:>12} {name}", grouped(usize::try_from(*count).unwrap_or(usize::MAX))));
     }
     lines.extend(reasons(catalog, checked));
-    for line in lines.iter().chain(&checked.notes).filter(|it| !it.is_empty()) {
+    for line in lines.iter().chain(&report.notes).filter(|it| !it.is_empty()) {
         let _ = writeln!(text, "{:<20} {line}", "");
     }
     if let Verdict::Violated { property, trace } = &report.verdict
@@ -158,10 +158,9 @@ fn reasons(catalog: &Catalog, checked: &Checked<'_>) -> Vec<String> {
         Verdict::Incomplete { out_of } => {
             vec![format!("ran out of {out_of}; nothing is violated so far")]
         }
-        Verdict::Unusable { why } => {
-            let is_labelled = verdict_label(checked) != "undecided";
-            vec![report.verdict.why_undecided().filter(|_| is_labelled).unwrap_or(why).to_owned()]
-        }
+        Verdict::Cut { depth } => vec![cut_at(*depth)],
+        Verdict::Undecided { why } if !checked.has_panicked => vec![format!("undecided: {why}")],
+        Verdict::Undecided { why } | Verdict::Unusable { why } => vec![why.clone()],
         Verdict::Holds | Verdict::Violated { .. } => Vec::new(),
     }
 }

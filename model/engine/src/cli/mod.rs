@@ -8,9 +8,8 @@ mod catalog;
 mod check;
 mod describe;
 mod explore;
+mod junit;
 mod list;
-// Public only for Ringleader's own commands, and not part of the stable interface.
-#[doc(hidden)]
 pub mod output;
 mod random;
 mod repin;

@@ -9,16 +9,20 @@ use std::time::{Duration, Instant};
 /// A property was violated, or a mutant survived.
 pub const VIOLATED: u8 = 1;
 /// The arguments or the input cannot be used.
-pub const UNUSABLE: u8 = 2;
+pub(crate) const UNUSABLE: u8 = 2;
 /// The search ran out of time or memory, or left something unchecked.
 pub const UNDECIDED: u8 = 3;
 /// Every property holds, but a model's state count differs from the pinned one.
-pub const CHANGED: u8 = 4;
+pub(crate) const CHANGED: u8 = 4;
 /// The program is broken, or did not build.
 pub const BROKEN: u8 = 101;
 
 /// Writes to standard output. Ignores a broken pipe, so that the exit code still reports the
 /// verdict.
+///
+/// # Errors
+///
+/// If the write fails for another reason.
 pub fn say(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -50,6 +54,10 @@ pub fn exit_code(result: anyhow::Result<ExitCode>) -> ExitCode {
 }
 
 /// Prints a shell completion script.
+///
+/// # Errors
+///
+/// If standard output cannot be written.
 pub fn completions(
     shell: clap_complete::Shell,
     mut command: clap::Command,

@@ -1,11 +1,10 @@
-//! The verdicts of `check`, and their summaries as text, JSON and JUnit XML.
+//! The verdicts of `check`, and their summaries as text and JSON.
 
 use super::bounds::Chosen;
 use super::list::Tier;
 use super::output::{BROKEN, CHANGED, UNDECIDED, VIOLATED, counted, grouped};
 use crate::check::{Report, Verdict};
 use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, WRONG_SETUP, ending_of};
-use ringleader_trace::html::escape_xml;
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -16,8 +15,6 @@ use std::path::{Path, PathBuf};
 pub(super) struct Checked<'c> {
     pub(super) model: &'c Chosen<'c>,
     pub(super) report: Report,
-    /// What the verdict assumes or leaves out, and what else the user should know.
-    pub(super) notes: Vec<String>,
     /// The properties that were checked.
     pub(super) properties: Vec<&'static str>,
     /// The checked property that is expected to fail, if any.
@@ -42,7 +39,10 @@ pub(super) struct Shown {
 
 impl Checked<'_> {
     /// Returns the reason for an `undecided`, `cut` or `error` verdict.
-    fn why(&self) -> Option<String> {
+    pub(super) fn why(&self) -> Option<String> {
+        if let Verdict::Cut { depth } = self.report.verdict {
+            return Some(cut_at(depth));
+        }
         match self.mistake() {
             Some(message) => Some(format!("the model panicked: {message}")),
             None => self.report.verdict.why_undecided().map(str::to_owned),
@@ -64,6 +64,13 @@ impl Checked<'_> {
         let Verdict::Vacuous { missing } = &self.report.verdict else { return Default::default() };
         missing.iter().partition(|it| self.properties.contains(it))
     }
+}
+
+/// Explains the verdict `cut`.
+pub(super) fn cut_at(depth: usize) -> String {
+    format!(
+        "the search was cut at depth {depth}: nothing is violated up to there, and nothing beyond it was checked"
+    )
 }
 
 /// Returns the number of steps in a trace, excluding the step that closes a lasso.
@@ -145,9 +152,9 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
         Verdict::Vacuous { .. } if checked.missing().0.is_empty() => "vacuous",
         Verdict::Vacuous { .. } => "not exercised",
         Verdict::Incomplete { .. } => "incomplete",
-        Verdict::Unusable { .. } if checked.has_panicked => "error",
-        Verdict::Unusable { .. } if checked.report.verdict.is_cut() => "cut",
-        Verdict::Unusable { .. } => "undecided",
+        Verdict::Cut { .. } => "cut",
+        Verdict::Undecided { .. } if !checked.has_panicked => "undecided",
+        Verdict::Undecided { .. } | Verdict::Unusable { .. } => "error",
     }
 }
 
@@ -160,7 +167,7 @@ pub(super) fn verdict_label(checked: &Checked) -> &'static str {
 }
 
 /// Returns whether the model's properties hold, or its expected violation was found.
-fn is_as_expected(checked: &Checked) -> bool {
+pub(super) fn is_as_expected(checked: &Checked) -> bool {
     ["holds", "refuted"].contains(&verdict_name(checked))
 }
 
@@ -212,7 +219,7 @@ fn model_value(checked: &Checked) -> Value {
         "bytes_per_state": bytes_per_state(report),
         "collision_odds": report.collision_odds,
         "verdict": verdict_name(checked),
-        "notes": checked.notes,
+        "notes": report.notes,
         "coverage": report.coverage.iter().map(|(name, count)| json!({ "name": name, "count": count })).collect::<Vec<_>>(),
     });
     let shown = |it: &Shown| trace_value(entry, &it.trace, it.file.as_deref());
@@ -236,7 +243,10 @@ fn model_value(checked: &Checked) -> Value {
             value["not_exercised"] = json!(checked.missing().0);
         }
         Verdict::Incomplete { out_of } => value["out_of"] = json!(out_of.to_string()),
-        Verdict::Unusable { .. } | Verdict::Holds => {}
+        Verdict::Holds
+        | Verdict::Cut { .. }
+        | Verdict::Undecided { .. }
+        | Verdict::Unusable { .. } => {}
     }
     value
 }
@@ -250,49 +260,6 @@ fn trace_value(model: &Chosen<'_>, trace: &Trace, file: Option<&Path>) -> Value 
         "initial_state": model.initial_state(trace),
         "trace": file.map(Path::to_string_lossy),
     })
-}
-
-pub(super) fn junit(checked: &[Checked]) -> String {
-    let errors = checked.iter().filter(|it| verdict_name(it) == "error").count();
-    let failures = checked.iter().filter(|it| !is_as_expected(it)).count() - errors;
-    let errors = if errors == 0 { String::new() } else { format!(" errors=\"{errors}\"") };
-    let count = checked.len();
-    let mut text = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
-    let _ = writeln!(
-        text,
-        "<testsuite name=\"model\" tests=\"{count}\" failures=\"{failures}\"{errors}>"
-    );
-    for it in checked {
-        let (name, seconds) = (escape_xml(&it.model.title), it.report.elapsed.as_secs_f64());
-        let _ =
-            write!(text, "  <testcase classname=\"model\" name=\"{name}\" time=\"{seconds:.3}\">");
-        if !is_as_expected(it) {
-            let detail = it.why().unwrap_or_else(|| match &it.report.verdict {
-                Verdict::Violated { property, .. } => {
-                    let further = it.further.iter().map(|it| it.trace.property.as_str());
-                    [*property].into_iter().chain(further).collect::<Vec<_>>().join("; ")
-                }
-                Verdict::Vacuous { missing } => missing.join("; "),
-                Verdict::Incomplete { out_of } => format!("ran out of {out_of}"),
-                Verdict::Holds if !it.expected_count => {
-                    format!(
-                        "{}, but the pin is {}",
-                        counted(it.report.states, "state"),
-                        grouped(it.model.pinned())
-                    )
-                }
-                Verdict::Holds | Verdict::Unusable { .. } => String::new(),
-            });
-            let tag = if verdict_name(it) == "error" { "error" } else { "failure" };
-            let _ =
-                write!(text, "<{tag} message=\"{}: {}\"/>", verdict_name(it), escape_xml(&detail));
-        }
-        if !it.notes.is_empty() {
-            let _ = write!(text, "<system-out>{}</system-out>", escape_xml(&it.notes.join("; ")));
-        }
-        text.push_str("</testcase>\n");
-    }
-    text + "</testsuite>\n"
 }
 
 #[cfg(test)]

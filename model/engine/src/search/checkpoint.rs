@@ -17,7 +17,7 @@
 use super::JournalError;
 use super::fingerprint::{Width, chain};
 use super::levels::{Foreign, Search, Space};
-use super::settings::Checkpoint;
+use super::options::Checkpoint;
 use super::sieve::{Tables, Visited};
 use super::visited::{STRIPES, Table, stripe_of};
 use std::fs::{File, TryLockError};

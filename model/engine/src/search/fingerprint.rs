@@ -55,7 +55,6 @@ pub(crate) fn mix(word: u64, lane: usize) -> u64 {
 }
 
 /// Combines a running hash with one more word.
-#[doc(hidden)]
 #[inline]
 #[must_use]
 pub fn chain(hash: u64, word: u64, lane: usize) -> u64 {

@@ -1,6 +1,6 @@
 //! The frontier: states that wait to be expanded, in chunks that threads take one at a time.
 
-use crate::search::packed::{put_number, take_number};
+use crate::search::varint::{put_number, take_number};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};

@@ -6,10 +6,20 @@
 use super::fingerprint::Width;
 use super::found::{Entry, Found};
 use super::frontier::{Level, Waiting};
-use super::settings::Progress;
 use super::sieve::{Sieve, Visited};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+/// The progress of a search.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The number of distinct states visited so far.
+    pub states: u64,
+    /// The number of successors generated so far, including those that were already visited.
+    pub transitions: u64,
+    /// The depth reached so far. An initial state has depth 1.
+    pub depth: usize,
+}
 
 /// A model's state space in one particular representation. A space evaluates the properties on its
 /// states itself, and stores its own findings.

@@ -1,8 +1,8 @@
 //! Runs a search within time and memory limits, resuming from and saving to its checkpoint.
 
 use super::checkpoint::{self, CheckpointError};
-use super::levels::{Search, Space};
-use super::settings::{Limits, Progress, Settings};
+use super::levels::{Progress, Search, Space};
+use super::options::Options;
 use std::time::{Duration, Instant};
 
 /// How often the memory is measured and progress is reported.
@@ -11,9 +11,9 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 /// What a search may run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
-    /// The time limit, [`Limits::time`].
+    /// The time limit, [`Options::time_limit`].
     Time,
-    /// The memory limit, [`Limits::memory_bytes`].
+    /// The memory limit, [`Options::memory_bytes_max`].
     Memory,
 }
 
@@ -30,13 +30,13 @@ impl std::fmt::Display for Resource {
 /// resource that ran out, if any.
 pub(crate) fn run<S: Space>(
     space: S,
-    settings: &Settings,
+    options: &Options<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<(Search<S>, Option<Resource>), CheckpointError> {
-    let file = settings.checkpoint.as_ref();
+    let file = options.checkpoint.as_ref();
     let _alone = file.map(checkpoint::lock).transpose()?;
-    let mut watch = Watch::new(settings.limits);
-    let mut search = Search::new(space, settings.threads, settings.width);
+    let mut watch = Watch::new(options);
+    let mut search = Search::new(space, options.threads, options.width);
     if !file.map_or(Ok(false), |at| checkpoint::read(&mut search, at))? {
         search.start();
     }
@@ -64,7 +64,8 @@ pub(crate) fn run<S: Space>(
 
 /// Monitors a search against its limits.
 pub(crate) struct Watch {
-    limits: Limits,
+    time_limit: Option<Duration>,
+    memory_bytes_max: Option<usize>,
     started: Instant,
     polled: Instant,
     /// The depth at which the memory was last measured.
@@ -72,8 +73,15 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn new(limits: Limits) -> Self {
-        Self { limits, started: Instant::now(), polled: Instant::now(), depth: 0 }
+    pub(crate) fn new(options: &Options<'_>) -> Self {
+        let Options { time_limit, memory_bytes_max, .. } = *options;
+        Self {
+            time_limit,
+            memory_bytes_max,
+            started: Instant::now(),
+            polled: Instant::now(),
+            depth: 0,
+        }
     }
 
     /// Reports progress if a report is due. Returns the resource that has run out, if any.
@@ -88,11 +96,11 @@ impl Watch {
             self.polled = Instant::now();
             progress(now);
         }
-        if self.limits.time.is_some_and(|limit| self.started.elapsed() >= limit) {
+        if self.time_limit.is_some_and(|limit| self.started.elapsed() >= limit) {
             return Some(Resource::Time);
         }
         let is_deeper = std::mem::replace(&mut self.depth, now.depth) != now.depth;
-        let limit = self.limits.memory_bytes.filter(|_| is_due || is_deeper)?;
+        let limit = self.memory_bytes_max.filter(|_| is_due || is_deeper)?;
         (bytes.max(resident_bytes().unwrap_or(0)) > limit).then_some(Resource::Memory)
     }
 }

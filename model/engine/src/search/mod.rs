@@ -18,42 +18,36 @@
 //! `sometimes` properties. When one of its properties fails, a second search with parent links
 //! recovers the path to the failing state.
 
-pub mod fingerprint;
-pub mod packed;
-// These three modules are public only for `ringleader-world`, and are not part of the stable
-// interface.
-#[doc(hidden)]
 pub mod digest;
-#[doc(hidden)]
+pub mod fingerprint;
 pub mod panics;
-#[doc(hidden)]
 pub mod random;
+pub mod varint;
 
 pub(crate) mod checkpoint;
 pub(crate) mod frontier;
 pub(crate) mod levels;
 pub(crate) mod limits;
+pub(crate) mod options;
 pub(crate) mod sieve;
 pub(crate) mod words;
 
+mod escapes;
+mod exploration;
 mod found;
 mod packed_space;
 mod path;
-mod plain;
 mod random_walk;
-mod settings;
 mod visited;
 
 pub use checkpoint::CheckpointError;
+pub use escapes::escapes;
+pub use exploration::{End, Exploration, Step};
 pub use found::Found;
+pub use levels::Progress;
+pub use options::Checkpoint;
 pub use packed_space::explore;
-#[doc(hidden)]
-pub use packed_space::explore_to_depth;
-pub use plain::{Plain, RefusedEventually};
 pub use random_walk::{RandomWalk, WalkReport, random_walk};
-// Aliases for compatibility with version 0.1.0.
-pub use random_walk::{RandomWalk as Roam, WalkReport as Roamed, random_walk as roam};
-pub use settings::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step};
 
 use fingerprint::Width;
 
@@ -66,8 +60,7 @@ pub enum Kind {
     Sometimes,
 }
 
-/// A model that can be explored with packed states: a `World` of `ringleader-world`, or a
-/// stateright model wrapped in a [`Plain`].
+/// A model that can be explored with packed states, such as a `World` of `ringleader-world`.
 pub trait Explore: Sync {
     /// Per-thread data that is reused from one state to the next.
     type Worker<'w>: Send

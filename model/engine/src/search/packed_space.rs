@@ -2,15 +2,15 @@
 //! state costs only its fingerprint.
 
 use super::checkpoint::CheckpointError;
+use super::exploration::{End, Exploration};
 use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
 use super::frontier::Chunk;
-use super::levels::{Foreign, Space, Visit};
-use super::limits::{self, Resource};
-use super::settings::{Ending, Outcome, Progress, Settings};
+use super::levels::{Foreign, Progress, Space, Visit};
+use super::options::Options;
 use super::sieve::Visited;
 use super::words::{Reader, Writer};
-use super::{Explore, always_bits, path};
+use super::{Explore, always_bits, limits, path};
 use std::sync::{Mutex, MutexGuard};
 
 /// The number of states that are expanded together.
@@ -18,7 +18,8 @@ const TOGETHER: usize = 32;
 /// The number of successors that are collected before they are looked up in the visited set.
 const BATCH: usize = 4_096;
 
-/// Explores a model.
+/// Explores a model with the built-in engine. The model itself has chosen its properties, its
+/// symmetry and its reductions, so the options for those are not read.
 ///
 /// # Errors
 ///
@@ -29,27 +30,13 @@ const BATCH: usize = 4_096;
 /// If the model or a property panics.
 pub fn explore<E: Explore>(
     explore: &E,
-    settings: &Settings,
+    options: &Options<'_>,
     progress: &mut dyn FnMut(Progress),
-) -> Result<Outcome, CheckpointError> {
-    explore_to_depth(explore, settings, None, progress).map(|it| it.0)
-}
-
-/// Like [`explore`], but visits no state beyond `depth_max`. Also returns whether that limit
-/// excluded a state.
-///
-/// # Errors
-///
-/// The same errors as [`explore`].
-pub fn explore_to_depth<E: Explore>(
-    explore: &E,
-    settings: &Settings,
-    depth_max: Option<usize>,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<(Outcome, bool), CheckpointError> {
+) -> Result<Exploration, CheckpointError> {
+    let depth_max = options.depth_max;
     let space =
         Packing { explore, always: always_bits(explore), depth_max, findings: Mutex::default() };
-    let (search, out_of) = limits::run(space, settings, progress)?;
+    let (search, out_of) = limits::run(space, options, progress)?;
     let is_cut = search.is_cut();
     let Findings { seen, coverage, violation } = std::mem::take(&mut *search.space.findings());
     let Progress { states, transitions, depth } = search.progress();
@@ -57,19 +44,17 @@ pub fn explore_to_depth<E: Explore>(
     // Free the visited set first, because the search for the path allocates its own table.
     drop(search);
     let started = std::time::Instant::now();
-    let ending = match (violation, out_of) {
+    let end = match (violation, out_of) {
         (Some((failing, broken)), _) => {
             let path = path::to(explore, width, failing);
-            Ending::Violated { property: broken.trailing_zeros() as usize, path }
+            End::Violated { property: broken.trailing_zeros() as usize, path }
         }
-        (None, Some(Resource::Time)) => Ending::OutOfTime,
-        (None, Some(Resource::Memory)) => Ending::OutOfMemory,
-        (None, None) => Ending::Exhausted,
+        (None, Some(resource)) => End::OutOf(resource),
+        (None, None) if is_cut => End::Cut,
+        (None, None) => End::Exhausted,
     };
     let elapsed = elapsed + started.elapsed();
-    let outcome =
-        Outcome { states, transitions, depth, elapsed, ending, seen, coverage, bytes_max, width };
-    Ok((outcome, is_cut))
+    Ok(Exploration { states, transitions, depth, elapsed, end, seen, coverage, bytes_max })
 }
 
 struct Packing<'e, E> {

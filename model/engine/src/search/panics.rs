@@ -13,7 +13,7 @@ pub const NO_PANIC: &str = "NO-PANIC";
 /// about the protocol.
 pub const NO_PROPERTY_PANIC: &str = "NO-PANIC-IN-PROPERTY";
 /// The prefix of the trace note that contains a panic message.
-pub const PANICS: &str = "panics: ";
+pub(crate) const PANICS: &str = "panics: ";
 /// The prefix of a panic message that indicates a mistake in a model's setup rather than in its
 /// protocol.
 pub const WRONG_SETUP: &str = "wrong setup: ";

@@ -1,10 +1,10 @@
 //! Reconstructs a shortest path to a state by repeating the search with parent pointers.
 
 use super::Explore;
+use super::exploration::Step;
 use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
 use super::frontier::{Chunk, Level};
-use super::settings::Step;
 use super::visited::Table;
 
 /// Returns a shortest path to the state with the fingerprint `target`.

@@ -1,8 +1,8 @@
 //! Random walks, for models that are too large to explore exhaustively.
 
+use super::exploration::Step;
 use super::fingerprint::Width;
 use super::found::Found;
-use super::settings::Step;
 use super::{Explore, always_bits};
 use crate::search::random::Random;
 use std::sync::Mutex;

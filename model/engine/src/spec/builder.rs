@@ -119,7 +119,6 @@ where
 
     /// Declares that the states are plain numbers with a derived `Hash`, so that different states
     /// never feed the same data to the hasher.
-    #[doc(hidden)]
     pub fn exact_hash(mut self) -> Self {
         self.checks.hash = HashTrust::Exact;
         self
@@ -127,7 +126,6 @@ where
 
     /// Lets the command line change the bounds. `remake` must build this spec with all its
     /// properties.
-    #[doc(hidden)]
     pub fn remade_by(
         self,
         remake: impl Fn(&mut Parameters) -> Spec + Send + Sync + 'static,

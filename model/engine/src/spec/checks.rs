@@ -1,8 +1,9 @@
 //! The requirements that a [`Spec`] places on its model, and the subset of them that one search
 //! checks.
 
+use super::Spec;
 use super::typed::{Culprit, Mode};
-use super::{Settings, Spec};
+use crate::search::options::Options;
 use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use stateright::Expectation;
 use std::collections::BTreeSet;
@@ -98,11 +99,11 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Selects the properties to check. If the settings name a property, only that one can be
+    /// Selects the properties to check. If the options name a property, only that one can be
     /// reported as violated, except that a panic is always reported.
-    pub(super) fn new(spec: &Spec, settings: Settings<'_>) -> Self {
+    pub(super) fn new(spec: &Spec, options: &Options<'_>) -> Self {
         let Spec { model, checks, expected, .. } = spec;
-        let Settings { property, ignored, is_example, .. } = settings;
+        let Options { property, ref ignored, is_example, .. } = *options;
         let only = property.or(*expected);
         let is_wanted =
             |name: &str| only.is_none_or(|only| only == name) && !ignored.contains(&name);
@@ -124,7 +125,7 @@ impl Selection {
             rules: checks.rules.iter().copied().enumerate().filter(|it| is_wanted(it.1)).collect(),
             deadlock: checks.deadlock.filter(|_| is_wanted(DEADLOCK)),
             is_example,
-            ignored: ignored.to_vec(),
+            ignored: ignored.clone(),
             unjudged: None,
         };
         if let Some(why) = repeated_property(&spec.all_properties()) {
@@ -166,16 +167,16 @@ impl Selection {
 
     /// Returns what the search must compute. Fairness disables symmetry reduction, because a cycle
     /// among representatives may not correspond to a fair run.
-    pub(super) fn mode(&self, spec: &Spec, settings: Settings<'_>) -> Mode {
+    pub(super) fn mode(&self, spec: &Spec, options: &Options<'_>) -> Mode {
         let fairness = self.liveness.iter().any(|it| it.demand != Demand::Reachable);
         Mode {
-            symmetry: settings.symmetry && spec.checks.is_symmetric && !fairness,
-            by_debug: settings.by_debug && spec.checks.hash != HashTrust::Exact,
+            symmetry: options.symmetry && spec.checks.is_symmetric && !fairness,
+            by_debug: options.distrusts_hash && spec.checks.hash != HashTrust::Exact,
             is_unbounded: false,
             fairness,
             changes: self.deadlock.is_some() || !self.rules.is_empty(),
             rules: self.rules.iter().fold(0, |bits, it| bits | 1 << it.0),
-            width: settings.width,
+            width: options.width,
         }
     }
 
@@ -205,12 +206,10 @@ impl Culprit {
 }
 
 /// The reason given when a model is undecided because it has no properties.
-#[doc(hidden)]
 pub const NO_PROPERTY: &str = "the model has no property";
 pub(super) const NO_INITIAL_STATE: &str = "the model has no initial state within its boundary";
 
 /// Returns the error message for an unknown property name.
-#[doc(hidden)]
 #[must_use]
 pub fn unknown_property(name: &str, known: &[&str]) -> String {
     format!("the model has no property {name:?}; it has {}", known.join(", "))
@@ -218,7 +217,6 @@ pub fn unknown_property(name: &str, known: &[&str]) -> String {
 
 /// Returns an error message if two of these properties have the same name, because options, reports
 /// and traces could not distinguish them.
-#[doc(hidden)]
 #[must_use]
 pub fn repeated_property(names: &[&str]) -> Option<String> {
     let mut seen = BTreeSet::new();

@@ -12,6 +12,7 @@
 
 use super::checks::Demand;
 use super::fairness::Fairness;
+use crate::search::escapes;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -93,18 +94,8 @@ impl Graph {
             let usable = self.from(from).iter().filter(|it| it.is_reliable && it.to != OUTSIDE);
             usable.map(move |edge| (edge.to, from))
         };
-        let mut edges: Vec<(u32, u32)> = self.states().flat_map(reversed).collect();
-        edges.sort_unstable();
-        let mut escapes: Vec<bool> = self.states().map(is_goal).collect();
-        let mut open: Vec<u32> = self.states().filter(|&it| is_goal(it)).collect();
-        while let Some(to) = open.pop() {
-            let first = edges.partition_point(|edge| edge.0 < to);
-            for &(_, from) in edges[first..].iter().take_while(|edge| edge.0 == to) {
-                if !std::mem::replace(&mut escapes[from as usize], true) {
-                    open.push(from);
-                }
-            }
-        }
+        let edges = self.states().flat_map(reversed).collect();
+        let escapes = escapes(edges, self.states().map(is_goal).collect());
         self.states().find(|&it| is_judged(it) && !escapes[it as usize])
     }
 

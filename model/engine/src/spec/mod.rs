@@ -61,8 +61,8 @@ pub use fairness::Fairness;
 pub(crate) use parameters::Remake;
 pub use parameters::{Parameter, Parameters};
 pub use refinement::liveness_of_refinement;
-pub(crate) use search::{CUT, Limited};
-pub use search::{Ending, Outcome, ResumeError, Search, Settings, cut_at, wrong_symmetry};
+pub(crate) use search::Limited;
+pub use search::{Ending, Outcome, ResumeError, Search, wrong_symmetry};
 
 use crate::search::JournalError;
 use checks::{Checks, Demand};
@@ -119,17 +119,19 @@ pub struct Spec {
 
 /// Saves and restores the data needed to interpret a model's states, for models whose states
 /// contain ids that are assigned at run time.
-#[doc(hidden)]
 pub trait Journal: Send + Sync {
     /// See [`Explore::journal`](crate::search::Explore::journal).
     fn write(&self) -> Vec<u8>;
     /// See [`Explore::repeat`](crate::search::Explore::repeat).
+    ///
+    /// # Errors
+    ///
+    /// If the journal was written by a different model.
     fn repeat(&self, journal: &[u8]) -> Result<(), JournalError>;
 }
 
 impl Spec {
     /// Makes checkpoints include the model's journal.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_journal(self, journal: Arc<dyn Journal>) -> Self {
         Self { journal: Some(journal), ..self }
@@ -196,7 +198,7 @@ impl Spec {
             }
             Ending::Vacuous { missing } => panic!("{name} never reaches or exercises {missing:?}"),
             Ending::Undecided { why } => panic!("{name} is undecided: {why}"),
-            Ending::Stopped => unreachable!("the search has no limit"),
+            Ending::Cut { .. } | Ending::Stopped => unreachable!("the search has no limit"),
         }
     }
 }

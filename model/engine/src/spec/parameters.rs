@@ -7,7 +7,6 @@ use std::sync::Arc;
 pub(crate) type Remake<T> = Arc<dyn Fn(&mut Parameters) -> T + Send + Sync>;
 
 /// One bound of a model.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Parameter {
@@ -31,7 +30,6 @@ pub struct Parameters {
 
 impl Parameters {
     /// Creates parameters from the user's choices.
-    #[doc(hidden)]
     #[must_use]
     pub fn new(given: &[(String, u64)]) -> Self {
         Self { given: given.to_vec(), ..Self::default() }
@@ -74,7 +72,6 @@ impl Parameters {
     }
 
     /// Returns the bounds that the model has read.
-    #[doc(hidden)]
     #[must_use]
     pub fn read(&self) -> Vec<Parameter> {
         self.read.clone()
@@ -85,7 +82,6 @@ impl Parameters {
     /// # Errors
     ///
     /// If a choice was outside its range.
-    #[doc(hidden)]
     pub fn finish(self) -> Result<Vec<(String, u64)>, String> {
         self.error.map_or(Ok(self.given), Err)
     }
@@ -95,7 +91,6 @@ impl Parameters {
     /// # Errors
     ///
     /// If a choice was outside its range, or was not read.
-    #[doc(hidden)]
     pub fn finish_all(self) -> Result<(), String> {
         match self.finish()?.first() {
             Some((name, _)) => Err(format!("with these choices it has no bound `{name}`")),

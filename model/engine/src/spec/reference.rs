@@ -3,12 +3,13 @@
 use super::checks::{NO_INITIAL_STATE, Selection};
 use super::erased::{Erased, Slots, slots};
 use super::typed::Mode;
-use super::{Ending, Outcome, Settings, Spec, State};
+use super::{Ending, Outcome, Spec, State};
+use crate::search::options::Options;
 use crate::search::panics::caught;
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Property};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 const SLOTS: Slots<Reference> = slots!(|it, state, slot| it.holds(state, slot));
 /// The number of states that the built-in search explores first, to detect different states with
@@ -105,22 +106,18 @@ impl Spec {
     /// the built-in search decides those. The built-in search also takes over if the model panics,
     /// has a depth limit, or has different states with equal hashes.
     #[must_use]
-    pub fn check_with_stateright(
-        &self,
-        settings: Settings<'_>,
-        limit: Option<Duration>,
-    ) -> Outcome {
-        let (started, selection) = (Instant::now(), Selection::new(self, settings));
-        let limit = limit.filter(|_| settings.threads > 1);
+    pub(crate) fn check_with_stateright(&self, options: &Options<'_>) -> Outcome {
+        let (started, selection) = (Instant::now(), Selection::new(self, options));
+        let limit = options.time_limit_of_stateright();
         let is_late = || limit.is_some_and(|limit| started.elapsed() > limit);
-        let mut own = self.search(settings);
-        let has_depth_limit = settings.depth_max.or(self.checks.depth_max).is_some();
+        let mut own = self.search(options);
+        let has_depth_limit = options.depth_max.or(self.checks.depth_max).is_some();
         own.run(&mut |states, _| states < SAMPLED_STATES && !is_late());
         if has_depth_limit || own.has_merged() {
             return own.run(&mut |_, _| !is_late());
         }
         let has_panicked = Arc::new(AtomicBool::new(false));
-        let mode = Mode { symmetry: selection.mode(self, settings).symmetry, ..Mode::PLAIN };
+        let mode = Mode { symmetry: selection.mode(self, options).symmetry, ..Mode::PLAIN };
         let invariants = selection.invariants.len();
         let witnesses = selection.witnesses.iter().map(|it| it.predicate);
         let predicates: Vec<_> =
@@ -155,7 +152,7 @@ impl Spec {
                 invariants,
                 has_panicked: Arc::clone(&has_panicked),
             };
-            let mut builder = reference.checker().threads(settings.threads.max(1));
+            let mut builder = reference.checker().threads(options.threads.max(1));
             if let Some(limit) = limit {
                 builder = builder.timeout(limit.saturating_sub(started.elapsed()));
             }

@@ -126,7 +126,6 @@ fn part_of(refinement: &str, part: &str) -> &'static str {
 
 /// Returns the names of the liveness properties that a refinement of `other` adds. Includes the
 /// fairness property if `is_fair` is set.
-#[doc(hidden)]
 #[must_use]
 pub fn liveness_of_refinement<A: Model>(name: &str, other: &A, is_fair: bool) -> Vec<&'static str> {
     let own = other.properties().into_iter().filter(|it| it.expectation == Expectation::Eventually);

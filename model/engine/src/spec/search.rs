@@ -11,71 +11,20 @@ use super::merges::difference;
 use super::space::Values;
 use super::typed::Mode;
 use super::verdict::Finding;
-use crate::search::fingerprint::Width;
 use crate::search::limits::{self, Resource, Watch};
-use crate::search::{self, CheckpointError, Progress, checkpoint, levels};
+use crate::search::options::Options;
+use crate::search::{CheckpointError, Progress, checkpoint, levels};
 use ringleader_trace::Trace;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The prefix of the reason given when a depth limit leaves a search undecided.
-pub(crate) const CUT: &str = "the search was cut at depth ";
-
-/// Returns the message for a search that found no violation up to its depth limit, but left deeper
-/// states unchecked.
-#[doc(hidden)]
-#[must_use]
-pub fn cut_at(depth: usize) -> String {
-    format!("{CUT}{depth}: nothing is violated up to there, and nothing beyond it was checked")
-}
-
 /// Returns the message for a counterexample that is not reported because it occurs only under
 /// symmetry reduction.
-#[doc(hidden)]
 #[must_use]
 pub fn wrong_symmetry(property: &str) -> String {
     format!(
         "the symmetry is wrong: it shows a violation of {property} that no run without the symmetry has"
     )
-}
-
-/// How a search is run.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Settings<'a> {
-    /// The only property to check, or `None` to check all properties.
-    pub property: Option<&'a str>,
-    /// The number of threads. The default is 1. With more threads, different runs may report
-    /// different counterexamples, but each is a shortest one for its property.
-    pub threads: usize,
-    /// Whether to use the model's symmetry, if it has one. The default is true.
-    pub symmetry: bool,
-    /// The width of state fingerprints. The default is 64 bits.
-    pub width: Width,
-    /// The maximum depth of a visited state. An initial state has depth 1. If deeper states exist
-    /// and nothing is violated, the search is undecided.
-    pub depth_max: Option<usize>,
-    /// Whether states are distinguished by their `Debug` output as well as by their `Hash`.
-    pub(crate) by_debug: bool,
-    /// The properties to skip.
-    pub(crate) ignored: &'a [&'static str],
-    /// Whether `property` is a `sometimes` property, whose first example counts as its violation.
-    pub(crate) is_example: bool,
-}
-
-impl Default for Settings<'_> {
-    fn default() -> Self {
-        Self {
-            property: None,
-            threads: 1,
-            symmetry: true,
-            width: Width::Narrow,
-            depth_max: None,
-            by_debug: false,
-            ignored: &[],
-            is_example: false,
-        }
-    }
 }
 
 /// What a search found.
@@ -116,6 +65,11 @@ pub enum Ending {
         /// The names of those properties.
         missing: Vec<&'static str>,
     },
+    /// Nothing is violated up to [`Options::depth_max`], and there are deeper states.
+    Cut {
+        /// The depth limit.
+        depth: usize,
+    },
     /// The caller stopped the search.
     Stopped,
     /// No violation was found, but the search cannot confirm that the properties hold.
@@ -126,14 +80,14 @@ pub enum Ending {
 }
 
 /// The error for saved bytes that are corrupt, or that come from a search of another model or with
-/// other settings.
+/// other options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ResumeError;
 
 impl std::fmt::Display for ResumeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the saved search is damaged, or is of another model or other settings")
+        f.write_str("the saved search is damaged, or is of another model or other options")
     }
 }
 
@@ -170,28 +124,28 @@ impl Spec {
         threads: usize,
         proceed: &mut dyn FnMut(usize, usize) -> bool,
     ) -> Outcome {
-        self.search(Settings { property, threads, ..Settings::default() }).run(proceed)
+        self.search(&Options { property, threads, ..Options::default() }).run(proceed)
     }
 
-    /// Starts a search, and returns it once it has visited the initial states.
+    /// Starts a search, and returns it once it has visited the initial states. The caller
+    /// decides when this search stops and where it is saved, so the options' engine, limits of time
+    /// and memory, and checkpoint do not apply.
     #[must_use]
-    pub fn search(&self, settings: Settings<'_>) -> Search<'_> {
-        let mut search =
-            levels::Search::new(self.space(settings), settings.threads, settings.width);
+    pub fn search(&self, options: &Options<'_>) -> Search<'_> {
+        let mut search = levels::Search::new(self.space(options), options.threads, options.width);
         search.start();
         Search { first: search, second: None }
     }
 
-    /// Searches within the limits in `how`, resuming from and saving to its checkpoint. If a second
+    /// Searches within the options' limits, resuming from and saving to their checkpoint. If a second
     /// search is needed, it observes the same limits but is not checkpointed.
     pub(crate) fn search_within(
         &self,
-        settings: Settings<'_>,
-        how: &search::Settings,
+        options: &Options<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Limited, CheckpointError> {
-        let mut watch = Watch::new(how.limits);
-        let (first, mut out_of) = limits::run(self.space(settings), how, progress)?;
+        let mut watch = Watch::new(options);
+        let (first, mut out_of) = limits::run(self.space(options), options, progress)?;
         let mut search = Search { first, second: None };
         let outcome = search.conclude(out_of.is_none(), &mut |now, bytes| {
             out_of = watch.look(now, bytes, progress);
@@ -201,10 +155,10 @@ impl Spec {
         Ok(Limited { outcome, out_of, elapsed: search.first.elapsed(), bytes_max })
     }
 
-    fn space(&self, settings: Settings<'_>) -> Values<'_> {
-        let selection = Selection::new(self, settings);
-        let mode = selection.mode(self, settings);
-        let depth_max = settings.depth_max.into_iter().chain(self.checks.depth_max).min();
+    fn space(&self, options: &Options<'_>) -> Values<'_> {
+        let selection = Selection::new(self, options);
+        let mode = selection.mode(self, options);
+        let depth_max = options.depth_max.into_iter().chain(self.checks.depth_max).min();
         Values::new(self, selection, mode, depth_max)
     }
 }
@@ -239,7 +193,7 @@ impl<'s> Search<'s> {
         Ok(())
     }
 
-    /// Identifies the model and the settings.
+    /// Identifies the model and the options.
     fn identity(&self) -> String {
         let Values { spec, selection, mode, depth_max, .. } = &self.first.space;
         let properties = (selection.names(), selection.predicates());
@@ -357,14 +311,12 @@ fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
     let (findings, mut notes) = (space.findings(), Vec::new());
     let has_passed = matches!(ending, Ending::Holds | Ending::Vacuous { .. });
     if let Some(depth) = space.depth_max.filter(|_| search.is_cut()) {
-        let is_open =
-            matches!(&ending, Ending::Undecided { why } if why.contains("the depth limit"));
         if space.spec.checks.depth_max == Some(depth) {
             notes.push(format!(
-                "{CUT}{depth}, where the model's bounds end; nothing beyond it was checked"
+                "the search was cut at depth {depth}, where the model's bounds end; nothing beyond it was checked"
             ));
-        } else if has_passed || is_open {
-            ending = Ending::Undecided { why: cut_at(depth) };
+        } else if has_passed {
+            ending = Ending::Cut { depth };
         }
     }
     if has_passed && findings.idle > 0 {

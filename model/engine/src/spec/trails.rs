@@ -5,7 +5,7 @@
 //! consecutive parents. Each entry therefore stores only the difference from the previous entry's
 //! parent.
 
-use crate::search::packed::{put_number, take_number};
+use crate::search::varint::{put_number, take_number};
 
 /// The number of entries that share one offset. A lookup decodes at most this many entries.
 const BLOCK: u32 = 64;

@@ -62,6 +62,12 @@ impl Values<'_> {
         if !missing.is_empty() {
             return Finding::Other(Ending::Vacuous { missing });
         }
+        // A depth limit that is not one of the model's own bounds leaves the property to a deeper
+        // search.
+        let imposed = self.depth_max.filter(|_| self.depth_max != self.spec.checks.depth_max);
+        if let Some(depth) = imposed.filter(|_| is_cut && doubt.is_some()) {
+            return Finding::Other(Ending::Cut { depth });
+        }
         let tests_symmetry = self.mode.symmetry && !self.selection.is_example;
         let symmetry =
             || tests_symmetry.then(|| self.spec.doubt_symmetry(&self.selection, self.depth_max))?;

@@ -2,9 +2,9 @@
 //! named in the report.
 
 use crate::search::verdict;
-use ringleader_engine::check::{Listed, specs};
+use ringleader_engine::check::{Listed, Options};
 use ringleader_engine::search::RandomWalk;
-use ringleader_engine::spec::{Builder, Ending, NO_PANIC, Settings};
+use ringleader_engine::spec::{Builder, Ending, NO_PANIC};
 use ringleader_engine::{Model, Spec};
 
 /// Counts up to `end` in steps of one.
@@ -61,8 +61,7 @@ fn a_panic_of_the_model_is_a_violation_with_a_shortest_trace() {
         assert_eq!(cause(&spec, property), "NO-PANIC in 3: \"up\", panics: a step from 2");
     }
     assert_eq!(verdict(&spec, None), "NO-PANIC in 3");
-    let walked =
-        specs::random_walk(&spec, RandomWalk { steps: 100, seed: 1, threads: 1 }, &mut |_| ());
+    let walked = spec.roam(RandomWalk { steps: 100, seed: 1, threads: 1 }, &mut |_| ());
     assert_eq!(walked.1.unwrap().0, NO_PANIC);
     let listing = panicking([None, Some(1)]).build();
     assert_eq!(cause(&listing, None), "NO-PANIC in 2: the actions are listed, panics: no actions");
@@ -79,15 +78,18 @@ fn a_panic_of_a_property_has_a_trace_but_does_not_blame_the_model() {
 }
 
 fn to_depth(builder: Builder<Walk>, depth: usize) -> String {
-    let (spec, mut settings) = (builder.build(), Settings::default());
-    settings.depth_max = Some(depth);
-    let outcome = spec.search(settings).run(&mut |_, _| true);
+    let options = Options { depth_max: Some(depth), threads: 1, ..Options::default() };
+    let outcome = builder.build().search(&options).run(&mut |_, _| true);
     match outcome.ending {
         Ending::Violated { property, trace } => format!("{property} in {}", trace.steps.len()),
-        Ending::Undecided { why } => {
-            format!("{} states; {}", outcome.states, why.split(':').next().unwrap())
+        Ending::Cut { depth } => {
+            format!("{} states; the search was cut at depth {depth}", outcome.states)
         }
-        ending @ (Ending::Holds | Ending::Vacuous { .. } | Ending::Stopped | _) => {
+        ending @ (Ending::Holds
+        | Ending::Vacuous { .. }
+        | Ending::Undecided { .. }
+        | Ending::Stopped
+        | _) => {
             format!("{ending:?}")
         }
     }
@@ -128,10 +130,10 @@ fn a_declared_depth_is_part_of_the_bounds() {
 
 #[test]
 fn a_resumed_search_remembers_that_it_was_cut() {
-    let (spec, mut settings) = (walk(9).always("ANY", |_, _| true).build(), Settings::default());
-    settings.depth_max = Some(3);
-    let (mut first, mut second) = (spec.search(settings), spec.search(settings));
+    let spec = walk(9).always("ANY", |_, _| true).build();
+    let options = Options { depth_max: Some(3), ..Options::default() };
+    let (mut first, mut second) = (spec.search(&options), spec.search(&options));
     first.run(&mut |_, _| true);
     second.resume(&first.save()).unwrap();
-    assert!(matches!(second.run(&mut |_, _| true).ending, Ending::Undecided { .. }));
+    assert!(matches!(second.run(&mut |_, _| true).ending, Ending::Cut { depth: 3 }));
 }

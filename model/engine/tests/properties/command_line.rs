@@ -4,8 +4,8 @@ use crate::causes::{panicking, walk};
 use clap::{FromArgMatches, Subcommand};
 use ringleader_engine::check::Listed;
 use ringleader_engine::search::panics::WRONG_SETUP;
-use ringleader_engine::trace::Trace;
 use ringleader_engine::{Adjustable, cli};
+use ringleader_trace::Trace;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

@@ -3,7 +3,8 @@
 use crate::causes::walk;
 use crate::search::{grid, verdict};
 use clap::{FromArgMatches, Subcommand};
-use ringleader_engine::spec::{Builder, Ending, Settings};
+use ringleader_engine::check::Options;
+use ringleader_engine::spec::{Builder, Ending};
 use ringleader_engine::{Model, Spec, cli};
 
 /// Counts up from these numbers, within a boundary of ten.
@@ -163,9 +164,9 @@ fn two_properties_of_one_name_are_undecided() {
 fn a_search_is_not_resumed_with_other_parameters() {
     let spec = |starts: &[u8], bad| count(starts).always("A", move |_, it| *it != bad).build();
     let first = spec(&[0], 99);
-    let mut search = first.search(Settings::default());
+    let mut search = first.search(&Options::default());
     search.run(&mut |states, _| states < 5);
-    let resumes = |spec: Spec| spec.search(Settings::default()).resume(&search.save()).is_ok();
+    let resumes = |spec: Spec| spec.search(&Options::default()).resume(&search.save()).is_ok();
     let specs = [spec(&[0], 99), spec(&[0], 0), spec(&[0], 2), spec(&[0, 8], 99)];
     assert_eq!(specs.map(resumes), [true, false, false, false]);
 }

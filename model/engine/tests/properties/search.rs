@@ -2,8 +2,9 @@
 //! properties.
 
 use crate::liveness;
+use ringleader_engine::check::{Engine, Listed, Options, Verdict};
 use ringleader_engine::search::fingerprint::Width;
-use ringleader_engine::spec::{Builder, Ending, Fairness, Settings, Spec};
+use ringleader_engine::spec::{Builder, Ending, Fairness, Spec};
 use stateright::{Checker, Model, Property};
 
 /// A walk to the right and upwards on a square grid.
@@ -94,18 +95,20 @@ fn a_property_that_never_holds_makes_the_model_vacuous() {
 
 /// Returns the verdict as text, and asserts that both engines agree on it.
 pub(crate) fn verdict(spec: &Spec, property: Option<&str>) -> String {
-    let mut settings = Settings::default();
-    settings.property = property;
-    let outcomes =
-        [spec.search(settings).run(&mut |_, _| true), spec.check_with_stateright(settings, None)];
-    let [own, reference] = outcomes.map(|outcome| match outcome.ending {
-        Ending::Holds => {
-            format!("holds in {} states, {} steps", outcome.states, outcome.transitions)
+    let [own, reference] = [Engine::Own, Engine::Stateright].map(|engine| {
+        let report =
+            Listed::check(spec, &Options { property, engine, ..one_thread() }, &mut |_| ());
+        match report.verdict {
+            Verdict::Holds => {
+                format!("holds in {} states, {} steps", report.states, report.transitions)
+            }
+            Verdict::Violated { property, trace } => format!("{property} in {}", trace.steps.len()),
+            Verdict::Vacuous { missing } => format!("missing {}", missing.join(", ")),
+            Verdict::Undecided { why } => format!("undecided: {why}"),
+            Verdict::Incomplete { .. } | Verdict::Cut { .. } | Verdict::Unusable { .. } => {
+                unreachable!("the search has no limit")
+            }
         }
-        Ending::Violated { property, trace } => format!("{property} in {}", trace.steps.len()),
-        Ending::Vacuous { missing } => format!("missing {}", missing.join(", ")),
-        Ending::Undecided { why } => format!("undecided: {why}"),
-        Ending::Stopped | _ => "stopped".to_owned(),
     });
     assert_eq!(own, reference);
     own
@@ -162,10 +165,8 @@ fn separate_starts_must_each_reach_a_sometimes_property() {
     assert_eq!(verdict(&countdown().separate_starts().build(), None), "missing two");
 }
 
-fn with_names() -> Settings<'static> {
-    let mut settings = Settings::default();
-    settings.symmetry = false;
-    settings
+fn one_thread() -> Options<'static> {
+    Options { threads: 1, ..Options::default() }
 }
 
 fn mirrored(side: u8) -> Builder<Grid> {
@@ -176,7 +177,7 @@ fn mirrored(side: u8) -> Builder<Grid> {
 fn symmetry_merges_states_and_leaves_traces_replayable() {
     let spec = mirrored(10).build();
     assert!(verdict(&spec, None).starts_with("holds in 55 states"));
-    let mut plain = spec.search(with_names());
+    let mut plain = spec.search(&Options { symmetry: false, ..one_thread() });
     assert_eq!(plain.run(&mut |_, _| true).states, 100);
     let spec = mirrored(12).build();
     let Ending::Violated { trace, .. } = spec.check(None, 1, &mut |_, _| true).ending else {
@@ -223,9 +224,9 @@ fn threads_and_wide_fingerprints_change_no_count_and_no_length() {
     ];
     for spec in &specs {
         let [alone, together] = [(1, Width::Narrow), (4, Width::Wide)].map(|(threads, width)| {
-            let mut settings = Settings::default();
-            (settings.threads, settings.width) = (threads, width);
-            let outcome = spec.search(settings).run(&mut |_, _| true);
+            let outcome = spec
+                .search(&Options { threads, width, ..Options::default() })
+                .run(&mut |_, _| true);
             let Ending::Violated { trace, .. } = outcome.ending else {
                 return format!("{outcome:?}");
             };
@@ -257,9 +258,9 @@ fn a_search_that_is_resumed_after_every_batch_ends_like_any_other() {
     let specs =
         [grid(10), grid(12), mirrored(10), grid(6).goal("MIDDLE", |_, it| *it == (1, 1)), lasso];
     for spec in specs.map(Builder::build).into_iter().chain([cycles]) {
-        let (mut saved, mut stops) = (spec.search(Settings::default()).save(), 0);
+        let (mut saved, mut stops) = (spec.search(&one_thread()).save(), 0);
         let resumed = loop {
-            let (mut search, mut is_first) = (spec.search(Settings::default()), true);
+            let (mut search, mut is_first) = (spec.search(&one_thread()), true);
             search.resume(&saved).unwrap();
             let outcome = search.run(&mut |_, _| std::mem::take(&mut is_first));
             if !matches!(outcome.ending, Ending::Stopped) {
@@ -275,7 +276,7 @@ fn a_search_that_is_resumed_after_every_batch_ends_like_any_other() {
 #[test]
 fn damaged_or_foreign_bytes_are_not_resumed() {
     let spec = mirrored(10).build();
-    let mut search = spec.search(Settings::default());
+    let mut search = spec.search(&one_thread());
     search.run(&mut |states, _| states < 10);
     let saved = search.save();
     for at in 0..saved.len() {
@@ -284,8 +285,8 @@ fn damaged_or_foreign_bytes_are_not_resumed() {
         assert!(search.resume(&damaged).is_err());
         assert!(search.resume(&saved[..at]).is_err());
     }
-    let mut plain = spec.search(with_names());
+    let mut plain = spec.search(&Options { symmetry: false, ..one_thread() });
     assert!(plain.resume(&saved).is_err());
-    assert!(mirrored(2).build().search(Settings::default()).resume(&saved).is_err());
+    assert!(mirrored(2).build().search(&one_thread()).resume(&saved).is_err());
     assert_eq!(search.run(&mut |_, _| true).states, 55);
 }

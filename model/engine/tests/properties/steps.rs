@@ -1,11 +1,11 @@
 //! Tests deadlock detection, step properties, per-process properties and refinement.
 
 use crate::search::{Move, grid, verdict};
-use ringleader_engine::check::{Listed, specs};
+use ringleader_engine::check::Listed;
 use ringleader_engine::search::RandomWalk;
 use ringleader_engine::spec::{Builder, DEADLOCK, Ending};
-use ringleader_engine::trace::{Trace, diagram};
 use ringleader_engine::{Model, Spec};
+use ringleader_trace::{Trace, diagram};
 
 /// Two processes that each take two locks in the given order, and then release both.
 struct Locks([[usize; 2]; 2]);
@@ -51,7 +51,7 @@ fn locks(second: [usize; 2]) -> Builder<Locks> {
 fn counterexample(spec: &Spec) -> Trace {
     let ending = spec.check(None, 1, &mut |_, _| true).ending;
     let Ending::Violated { property, trace } = ending else { panic!("{ending:?}") };
-    let replayed = specs::replay(spec, &trace).unwrap();
+    let replayed = spec.replay(&trace).unwrap();
     assert!(replayed.violated.contains(&property) && replayed.trace == trace, "{trace:?}");
     trace
 }
@@ -80,8 +80,7 @@ after 2 steps: NO-DEADLOCK is violated
     );
     let trace = counterexample(&spec);
     assert_eq!(diagram::counterexample(&trace, &spec.initial_state(&trace)), expected);
-    let walked =
-        specs::random_walk(&spec, RandomWalk { steps: 100, seed: 1, threads: 1 }, &mut |_| ());
+    let walked = spec.roam(RandomWalk { steps: 100, seed: 1, threads: 1 }, &mut |_| ());
     assert_eq!(walked.1.unwrap().0, DEADLOCK);
 }
 

@@ -10,9 +10,10 @@
 #[path = "../tests/checker/engine/orbits.rs"]
 mod orbits;
 
-use ringleader_checker::catalog::{self, Entry};
-use ringleader_checker::protocol::Bounded;
-use ringleader_checker::{ladder, models, quorum_catalog};
+use ringleader_catalog::models;
+use ringleader_catalog::protocols::group::catalog::{self, ladder};
+use ringleader_catalog::protocols::{Entry, quorum};
+use ringleader_world::protocol::Bounded;
 
 /// Checks the orbits of each model that is expected to hold, and returns the number of models
 /// checked.
@@ -23,7 +24,7 @@ fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
 }
 
 fn main() {
-    let compared = add_up_each(&quorum_catalog::quick())
+    let compared = add_up_each(&quorum::catalog::quick())
         + add_up_each(&catalog::quick())
         + add_up_each(&ladder::quick());
     let holding = models::quick().into_iter().filter(|it| it.expected().is_none());

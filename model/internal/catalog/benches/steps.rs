@@ -11,8 +11,9 @@
 //! Only steps that lead to a different state are counted. On a shared machine, rounds can differ by
 //! a factor of two.
 
-use ringleader_checker::engine::{Settings, explore};
-use ringleader_checker::ladder;
+use ringleader_catalog::protocols::group::catalog::ladder;
+use ringleader_engine::check::Options;
+use ringleader_engine::search::explore;
 
 const MODEL: &str = "r3-t3-c2-x1";
 const ROUNDS: usize = 11;
@@ -20,7 +21,7 @@ const ROUNDS: usize = 11;
 fn main() {
     let entry = ladder::quick().into_iter().find(|it| it.name == MODEL).expect("a quick model");
     let round = |_| {
-        let outcome = explore(&entry.world(), &Settings::default(), &mut |_| ());
+        let outcome = explore(&entry.world(), &Options::default(), &mut |_| ());
         let outcome = outcome.expect("no checkpoint, no error");
         assert_eq!(outcome.states, entry.pinned as u64);
         u128::from(outcome.transitions) * 1_000 / outcome.elapsed.as_millis()

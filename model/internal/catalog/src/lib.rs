@@ -2,34 +2,34 @@
 //! [`ringleader_core`] within stated bounds. Every model is a stateright `Model`.
 //!
 //! ```
-//! let models = ringleader_checker::models::all();
+//! let models = ringleader_catalog::models::all();
 //! assert!(models.iter().any(|model| model.name() == "member-table"));
 //! ```
 //!
 //! To check a protocol of your own, depend on [`ringleader_engine`] or [`ringleader_world`] instead. They contain no
-//! model, and this crate re-exports them under its released paths.
+//! model.
 //!
 //! Each module imports only those above it in this table.
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`engine`] | Parallel breadth-first search: visited set, frontier, checkpoints, random walks. |
-//! | [`world`] | The environment of a protocol: nodes, disks, network, clocks, client histories. |
-//! | [`report`] | Counterexamples as traces, and the browser explorer. |
-//! | [`check`] | Safety and liveness checks of one world. |
+//! | [`world`] | Client histories, and their guarantees. |
 //! | [`protocols`] | An adapter and a catalog of models for each of Ringleader's protocols. |
 //! | [`models`] | All models in one list, by tier. |
 //! | [`mutation`] | Mutation testing: builds the workspace with one rule broken. |
 #![forbid(unsafe_code)]
+#![cfg_attr(
+    test,
+    expect(
+        dead_code,
+        unused_imports,
+        reason = "unit tests leave out the list of all models and the command line"
+    )
+)]
 
-pub mod check;
-mod compat;
 pub mod mutation;
 pub mod protocols;
 pub mod world;
-
-pub use ringleader_engine::search as engine;
-pub use ringleader_world::report;
 
 // This module instantiates both engines for every protocol, which takes minutes to compile.
 // Unit tests do not need it.
@@ -37,14 +37,4 @@ pub use ringleader_world::report;
 pub mod models;
 
 #[cfg(not(test))]
-#[doc(hidden)]
 pub mod command;
-
-// The module paths of version 0.1.0, which programs may rely on.
-pub use check::{liveness as trap, safety as search, walk};
-pub use engine::packed;
-pub use mutation as mutant;
-pub use protocols::group::{self, catalog, catalog::ladder};
-pub use protocols::quorum::{self, catalog as quorum_catalog, table as quorum_table};
-pub use report::{counterexample as narrate, explorer};
-pub use world::{clock, either as several, guarantees as quorum_history, history, node, protocol};

@@ -5,7 +5,7 @@ use crate::protocols::group::catalog::ladder;
 use crate::protocols::{Entry, group, quorum, served_split};
 use ringleader_engine::Tier;
 
-pub use ringleader_engine::check::Listed;
+use ringleader_engine::check::Listed;
 
 /// Returns every named model, both those that must hold and those that must fail.
 #[must_use]

@@ -12,7 +12,7 @@ mod deletion;
 mod restore;
 mod retention;
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::backup::{Base, Choice, Clock, Timeline, commit_time, is_settled};
 use stateright::{Model, Property};
 
@@ -392,7 +392,7 @@ mod tests {
     fn the_quick_models_hold() {
         super::specs()
             .iter()
-            .filter(|it| it.tier == crate::Tier::Quick)
-            .for_each(crate::Spec::assert);
+            .filter(|it| it.tier == ringleader_engine::Tier::Quick)
+            .for_each(ringleader_engine::Spec::assert);
     }
 }

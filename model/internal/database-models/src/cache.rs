@@ -4,8 +4,8 @@
 //! takes effect on the table at some moment between its start and its end. A write with an unknown
 //! outcome may also take effect later.
 
-use crate::{Spec, Tier};
 use ringleader_core::ids::Tick;
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::cache::{Cache, Claim, Entries, Entry, Scope};
 use stateright::{Model, Property};
 
@@ -323,6 +323,6 @@ impl Model for Caching {
 mod tests {
     #[test]
     fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -7,7 +7,7 @@
 mod peers;
 mod votes;
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::clock::{Clock, HOLD_DOWN_MIN_MS, STEP_HOLD_MS};
 use ringleader_protocols::history::{Ground, may_discard};
 use stateright::{Model, Property};

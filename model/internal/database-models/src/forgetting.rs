@@ -2,7 +2,7 @@
 //! and then restarts from its own disk, an old copy of that disk, an empty disk or a repaired one.
 //! A record stands for a vote, a log entry or a dot.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::data_loss::{DataLossDetector, Runs};
 use stateright::{Model, Property};
@@ -221,6 +221,6 @@ impl Model for Forgetting {
 mod tests {
     #[test]
     fn the_model_holds() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! * `FOUND-1` at most one node founds a cluster.
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::history::founding::{Attempt, Next};
 use stateright::{Model, Property};
 
@@ -180,6 +180,6 @@ impl Model for Founding {
 mod tests {
     #[test]
     fn the_models_end_as_expected() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -5,7 +5,7 @@
 //! The cluster is modeled as a single state, so the model does not cover how a recovery chooses
 //! among replicas.
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::control::{self, NodeInfo, NodeRecord, Overview, Record};
 use ringleader_protocols::history::{Acquaintance, Era, Ground, History, Mark, may_discard};
 use ringleader_protocols::host::NodeId;

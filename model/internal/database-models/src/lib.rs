@@ -3,21 +3,21 @@
 //! Each module holds the models of one protocol and lists them as [`Spec`]s. The checker adds
 //! [`all`] to its catalog, so `cargo model` lists, checks, replays and mutates them like its own.
 //! This crate depends only on the engine, so a change to a model here does not wait for the checker to compile.
+//!
+//! A module is public if another crate replays its model on the server's code, or checks it against a proved protocol.
 #![forbid(unsafe_code)]
+#![expect(
+    missing_docs,
+    reason = "a model's states and actions are explained together, at the top of its module"
+)]
 
-// Public only for the tests that replay these models on the server. Not part of the stable
-// interface.
-#[doc(hidden)]
 pub mod admission;
 mod backup;
 mod cache;
-mod changes;
+pub mod changes;
 mod clock;
 mod cluster;
 mod control;
-// Public only for the check that the peers refine their proved protocols. Not part of the stable
-// interface.
-#[doc(hidden)]
 pub mod dynamo;
 mod forgetting;
 mod founding;
@@ -25,39 +25,20 @@ mod global;
 mod history;
 mod member_changes;
 mod member_table;
-mod replica_health;
-// Public only for the check that splits refine their proved protocol. Not part of the stable
-// interface.
-#[doc(hidden)]
 pub mod partition;
-// Public only for the checker's catalog. Not part of the stable interface.
-#[doc(hidden)]
 pub mod pins;
-// Public only for the check that Raft refines its proved protocol. Not part of the stable
-// interface.
-#[doc(hidden)]
 pub mod production;
 mod rebuild;
 mod recovery;
 mod recovery_plan;
-// Public only for the check that the rules of resending refine their proved protocol. Not part of
-// the stable interface.
-#[doc(hidden)]
+mod replica_health;
 pub mod resend;
 mod routing;
 mod session_token;
 mod sleep;
-// Public only for the check that the coordinator refines its proved protocol. Not part of the
-// stable interface.
-#[doc(hidden)]
 pub mod transaction;
 
-pub use ringleader_engine::{Spec, Tier, generate, spec};
-
-// Public only for the tests that replay this model on real tables. Not part of the stable
-// interface.
-#[doc(hidden)]
-pub use changes::stream;
+use ringleader_engine::Spec;
 
 /// Returns every model of this crate, in all tiers.
 #[must_use]

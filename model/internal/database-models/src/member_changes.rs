@@ -2,9 +2,9 @@
 //! members, and cancels those changes, in any order. The leader lags behind the member table, so it
 //! may carry out a change that has already been canceled.
 
-use crate::Spec;
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::Spec;
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::{Edit, MemberTable, Standing};
 use stateright::{Model, Property};
@@ -136,6 +136,6 @@ impl Model for Changing {
 mod tests {
     #[test]
     fn the_model_holds() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

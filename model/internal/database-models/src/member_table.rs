@@ -4,13 +4,13 @@
 //! removes it, then gives its slot to a second learner and removes a founder.
 
 use crate::cluster::{Bound, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World, config};
-use crate::{Spec, Tier};
 use ringleader_core::group::{
     Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term};
 use ringleader_core::machine::{Effect, Input};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::host::member_table::{Edit, MemberTable, Standing};
 use ringleader_protocols::host::{GroupId, NodeId, PeerId, PeerList, Registry};
 use stateright::Property;
@@ -484,6 +484,6 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn the_model_holds() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -3,7 +3,7 @@
 //! A pin detects an accidental change of a protocol or its model. All pins are in one file, so that
 //! `cargo model check --repin` can rewrite them after a deliberate change.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 
 /// The path of the file with the pins, relative to the root of the checkout.
 pub const FILE: &str = "model/internal/database-models/pins.txt";

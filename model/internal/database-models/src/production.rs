@@ -15,7 +15,6 @@ mod observed;
 pub use observed::{Observed, Position, Step};
 
 use crate::cluster::{self, Bound, Bounded, Cluster, Kind, Letter, Shared, World};
-use crate::{Spec, Tier};
 use observed::Journal;
 use ringleader_core::group::invariant::{self, Committed};
 use ringleader_core::group::script::{Cause, Turn};
@@ -25,6 +24,7 @@ use ringleader_core::group::{
 use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::{Spec, Tier};
 use stateright::Property;
 use std::collections::VecDeque;
 

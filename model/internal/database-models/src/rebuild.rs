@@ -5,7 +5,7 @@
 //! A recovery's survey finds every node, but not the partitions that have lost all their replicas.
 //! In this model, a rebuild keeps no partition and fits in one update.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::control::{
     self, Counters, GroupRecord, NodeInfo, NodeRecord, NodeState, Overview, Record, Update,
 };
@@ -166,6 +166,6 @@ impl Model for Rebuilding {
 mod tests {
     #[test]
     fn the_model_holds() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

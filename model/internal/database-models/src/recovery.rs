@@ -2,10 +2,10 @@
 //! that elections and replication can produce. In each state, it checks the recovery's verdict for
 //! every possible set of survivors.
 
-use crate::Spec;
 use ringleader_core::group::Membership;
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
+use ringleader_engine::Spec;
 use ringleader_protocols::host::{Member, NodeId, PeerList};
 use ringleader_protocols::recovery::{Force, Survivor, Verdict, decide};
 use stateright::{Model, Property};
@@ -176,6 +176,6 @@ impl Model for Choosing {
 mod tests {
     #[test]
     fn the_model_holds() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -12,12 +12,12 @@
 mod groups;
 mod history;
 
-use crate::Spec;
 use groups::{Group, HOME, Items, Part, TOKENS};
 use history::Event;
 use ringleader_core::group::Membership;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::Spec;
 use ringleader_protocols::control::child_peer_list;
 use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, Registered, Registry};
 use ringleader_protocols::recovery::{self, PartId, RangeReports, Step};
@@ -460,6 +460,6 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

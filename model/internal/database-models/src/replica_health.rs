@@ -5,9 +5,9 @@
 //! step, because Raft's own models cover transfers. The control plane may move the leadership to
 //! any node that it believes to be healthy.
 
-use crate::{Spec, Tier};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::Quorum;
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::host::replica_health::{
     Gauge, Grading, HealthLevel, ReplicaHealth, Sample, Voter, successor,
 };

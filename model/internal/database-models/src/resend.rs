@@ -2,7 +2,7 @@
 //! parent group to its child. Each group is modeled as one log, and its session table has room for
 //! only one session, so the routers evict each other's sessions.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::resend::{Delivery, Failure, Next, Sessions, Verdict};
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -61,7 +61,7 @@ pub struct Sent {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Answer {
+pub enum GroupReply {
     Executed(usize),
     Moved,
 }
@@ -76,7 +76,7 @@ pub enum Told {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
-    pub groups: Vec<Sessions<Answer>>,
+    pub groups: Vec<Sessions<GroupReply>>,
     owner: usize,
     /// The command that each router is currently sending, if any.
     pub routers: Vec<Option<(Sent, Delivery)>>,
@@ -101,17 +101,19 @@ pub enum Action {
 impl State {
     /// Applies a command at its group. Returns the group's answer, or the session table's floor as
     /// an error if the session has expired.
-    fn apply(&mut self, sent: Sent) -> Result<Answer, u64> {
+    fn apply(&mut self, sent: Sent) -> Result<GroupReply, u64> {
         let (sessions, session) = (&mut self.groups[sent.group], sent.router as u128);
         match sessions.judge(session, sent.sequence) {
             Verdict::Repeat(answer) => {
-                self.repeated_after_split |= sent.group < self.owner && *answer != Answer::Moved;
+                self.repeated_after_split |=
+                    sent.group < self.owner && *answer != GroupReply::Moved;
                 Ok(*answer)
             }
             Verdict::Expired(floor) => Err(floor),
             Verdict::Execute | _ => {
                 let owns = sent.group == self.owner;
-                let answer = if owns { Answer::Executed(sent.command) } else { Answer::Moved };
+                let answer =
+                    if owns { GroupReply::Executed(sent.command) } else { GroupReply::Moved };
                 self.executions[sent.command] += u8::from(owns);
                 sessions.record(session, sent.sequence, answer);
                 Ok(answer)
@@ -202,8 +204,10 @@ impl Model for Resending {
             Action::Answered(router) => {
                 let (sent, delivery) = state.routers[router]?;
                 match state.apply(sent) {
-                    Ok(Answer::Executed(command)) => state.tell(self, sent, Told::Done(command)),
-                    Ok(Answer::Moved) => state.reroute(sent, 0),
+                    Ok(GroupReply::Executed(command)) => {
+                        state.tell(self, sent, Told::Done(command));
+                    }
+                    Ok(GroupReply::Moved) => state.reroute(sent, 0),
                     Err(floor) => state.fail(self, (sent, delivery), Failure::Expired, floor),
                 }
             }
@@ -244,6 +248,6 @@ impl Model for Resending {
 mod tests {
     #[test]
     fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -4,8 +4,8 @@
 //! lagging replicas, stale maps and cached entries. A read from the leader sees the latest state of
 //! the key's owner, which the model `tokens` checks for Raft.
 
-use crate::Spec;
 use ringleader_core::ids::LogIndex;
+use ringleader_engine::Spec;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_protocols::keyspace::{Descriptor, Epoch};
 use ringleader_protocols::session_token::{Position, SessionToken};
@@ -233,6 +233,6 @@ impl Model for Sessions {
 mod tests {
     #[test]
     fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -11,8 +11,8 @@
 //!
 //! The models in the catalog have two items. Random walks use more items, each in its own group.
 
-use crate::spec::Fairness;
-use crate::{Spec, Tier};
+use ringleader_engine::spec::Fairness;
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::transaction::{
     Access, Coordinator, Decision, Floor, Lock, Parts, Step, TransactionId, Validation,
     confirms_read,

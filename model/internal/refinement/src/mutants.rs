@@ -5,7 +5,7 @@ use crate::deadline::Deadline;
 use crate::refinement::{Bounds, Part};
 use crate::report::{Row, Verdict};
 use anyhow::{Context, Result, ensure};
-use ringleader_checker::mutation::{self, Mutant, SwitchedBuild};
+use ringleader_catalog::mutation::{self, Mutant, SwitchedBuild};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Stdio;

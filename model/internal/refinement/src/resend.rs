@@ -16,11 +16,12 @@ use crate::report::Finding;
 use crate::search::{Finite, Subject, explore, walk};
 use anyhow::{Context, Result, ensure};
 use ringleader_database_models::pins;
-use ringleader_database_models::resend::{Action, Answer, CATALOG, Resending, Sent, State, Told};
+use ringleader_database_models::resend::{
+    Action, Answer, CATALOG, GroupReply, Resending, Sent, State, Told,
+};
 use ringleader_engine::Model;
 use ringleader_engine::search::random::Random;
 use ringleader_proof::{Protocol, Structure};
-use ringleader_protocols::resend::{Failure, Verdict};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -164,7 +165,8 @@ impl Edge<'_> {
                 let source = self.value("result_of", &[attempt]);
                 let write = usize::try_from(self.value("write_of", &[source]))?;
                 let has_result = self.value("executed", &[source]) == 1;
-                let wanted = if has_result { Answer::Executed(write) } else { Answer::Moved };
+                let wanted =
+                    if has_result { GroupReply::Executed(write) } else { GroupReply::Moved };
                 ensure!(*answer == wanted, "the group repeats {answer:?} instead of {wanted:?}");
             }
             Verdict::Expired(_) if is_awaited => self.step("refuse", &[attempt])?,

@@ -60,15 +60,14 @@ pub(crate) fn confirm<P: Protocol>(
 ) -> Verdict {
     let doubt = match verdict {
         Verdict::Holds | Verdict::Vacuous { .. } => doubt(&world(), equality),
-        Verdict::Unusable { .. } if !verdict.is_cut() => None,
         // A random run may go further than this partial search did. Ignore its panics, which lie
         // outside the scope of the verdict.
-        Verdict::Incomplete { .. } | Verdict::Unusable { .. } => {
+        Verdict::Incomplete { .. } | Verdict::Cut { .. } => {
             caught(|| doubt(&world(), equality)).ok().flatten()
         }
-        Verdict::Violated { .. } => None,
+        Verdict::Violated { .. } | Verdict::Undecided { .. } | Verdict::Unusable { .. } => None,
     };
-    doubt.map_or(verdict, |why| Verdict::undecided(&why))
+    doubt.map_or(verdict, |why| Verdict::Undecided { why })
 }
 
 /// Runs the audit, and describes the first false assumption that it finds.
@@ -163,7 +162,7 @@ fn take<P: Protocol>(
     for (id, what) in world.node_events(state, action) {
         let at = usize::from(id.0);
         let (after, out, calls) =
-            world.nodes_of(state)[at].after_in_full(protocol, &what, world.fsync_of(state, action));
+            world.nodes_of(state)[at].after_noting(protocol, &what, world.fsync_of(state, action));
         if equality == Equality::Tested {
             test_equality(&after, kept[at])?;
             for (to, message) in out.sends {

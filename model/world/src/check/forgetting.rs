@@ -13,7 +13,6 @@ use crate::world::node::{Node, NodeEvent, Outbox};
 use crate::world::protocol::{Concern, Protocol};
 use crate::world::{Action, State, World};
 use ringleader_core::ids::{ReplicaId, Tick};
-use ringleader_engine::check::show;
 use ringleader_engine::search::random::Random;
 use rustc_hash::FxHashSet;
 use stateright::Model;
@@ -140,7 +139,7 @@ impl<P: Protocol> Walk<'_, P> {
         Err(format!(
             "`concerns`, `awaits` or `gist` lets the world forget a message that still has an effect, which would hide \
              states: {} ({})",
-            show(&step),
+            step,
             step.notes.join("; ")
         ))
     }

@@ -13,18 +13,15 @@
 //! One path is enough to prove reachability, so most states are decided by trying a few fair
 //! schedules. Only the remaining states are explored exhaustively, and only that search can report
 //! a trap.
-//!
-//! Source: AG EF in CTL (Clarke & Emerson 1981), by backward reachability.
 
-use crate::check::audit::{self, Equality};
 use crate::check::confirm::{self, Doubt};
 use crate::report::counterexample::narrate;
 use crate::world::protocol::Protocol;
 use crate::world::{Action, NO_HALT, State, World};
-use ringleader_engine::check::{Progress, Report, Resource, Verdict, cpu_since, cpu_time};
+use ringleader_engine::check::{Options, Progress, Report, Resource, Verdict, cpu_since, cpu_time};
 use ringleader_engine::search::fingerprint::Width;
-use ringleader_engine::search::{Explore, Found};
-use ringleader_engine::spec::{cut_at, wrong_symmetry};
+use ringleader_engine::search::{Explore, Found, escapes};
+use ringleader_engine::spec::wrong_symmetry;
 use ringleader_trace::Trace;
 use rustc_hash::{FxHashMap, FxHashSet};
 use stateright::Model;
@@ -63,27 +60,13 @@ struct Graph {
 }
 
 /// Looks for a trap. The result is vacuous if no state satisfies `judged`, or if every such state
-/// already satisfies the goal.
-pub fn check<P: Protocol>(
-    name: &str,
-    world: &World<P>,
-    goal: &Goal<P>,
-    time_limit: Option<Duration>,
-    progress: &mut dyn FnMut(Progress),
-) -> Report {
-    let report = search(name, world, goal, (time_limit, None), progress);
-    let verdict =
-        audit::confirm(report.verdict, &|| world.with_bounds(*world.bounds()), Equality::Tested);
-    Report { verdict, ..report }
-}
-
-/// Runs the search of [`check`], without the audit that follows a pass. No state beyond `depth_max`
-/// is checked, but a path from a checked state to the goal may have any length.
+/// already satisfies the goal. No state beyond the depth limit is checked, but a path from a checked
+/// state to the goal may have any length.
 pub(crate) fn search<P: Protocol>(
     name: &str,
     world: &World<P>,
     goal: &Goal<P>,
-    (time_limit, depth_max): (Option<Duration>, Option<usize>),
+    &Options { time_limit, depth_max, .. }: &Options<'_>,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
     let (started, before) = (Instant::now(), cpu_time());
@@ -120,7 +103,7 @@ pub(crate) fn search<P: Protocol>(
     let verdict = match (verdict, depth_max) {
         (Verdict::Violated { property, trace }, _) => replayed(world, goal, property, &trace),
         (Verdict::Holds | Verdict::Vacuous { .. }, Some(depth)) if bounded.is_cut => {
-            Verdict::undecided(&cut_at(depth))
+            Verdict::Cut { depth }
         }
         (verdict, _) => verdict,
     };
@@ -132,7 +115,6 @@ pub(crate) fn search<P: Protocol>(
         depth: bounded.depth.max(future.depth),
         elapsed: started.elapsed(),
         cpu: cpu_since(before),
-        verdict,
         coverage: vec![
             ("states within the bounds", bounded.states.len() as u64),
             ("of these judged, every message lost", count as u64),
@@ -141,8 +123,7 @@ pub(crate) fn search<P: Protocol>(
             ("of these reached by the reserve alone, not judged", reserve as u64),
             ("of these good", good as u64),
         ],
-        bytes_max: None,
-        collision_odds: None,
+        ..Report::empty(verdict)
     }
 }
 
@@ -187,8 +168,8 @@ fn replayed<P: Protocol>(
     };
     match confirmed {
         Ok(trace) => Verdict::Violated { property, trace },
-        Err(Doubt::Symmetry) => Verdict::undecided(&wrong_symmetry(property)),
-        Err(Doubt::Other(why)) => Verdict::undecided(&why),
+        Err(Doubt::Symmetry) => Verdict::Undecided { why: wrong_symmetry(property) },
+        Err(Doubt::Other(why)) => Verdict::Undecided { why },
     }
 }
 
@@ -211,7 +192,7 @@ fn confirm<P: Protocol>(name: &str, world: &World<P>, goal: &Goal<P>, bounded: &
 /// Returns whether an action may be part of a path to the goal.
 fn is_reliable<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> bool {
     let Action::Hear { from, to } = *action else {
-        return !matches!(action, Action::Crash(_)) && !action.is_stop();
+        return !matches!(action, Action::Crash(_) | Action::Stop(_));
     };
     let nodes = world.nodes_of(state);
     !world.has_stopped(state, from)
@@ -387,26 +368,8 @@ fn judge<P: Protocol>(
     judged: &[(u32, State)],
     future: &Graph,
 ) -> Verdict {
-    let mut edges = future.edges.clone();
-    edges.sort_unstable();
-    let into = |to: u32| {
-        let first = edges.partition_point(|edge| edge.0 < to);
-        edges[first..].iter().take_while(move |edge| edge.0 == to).map(|edge| edge.1)
-    };
-    let numbered = (0..).zip(&future.states);
-    let good = numbered.filter(|(_, state)| (goal.reached)(world, state));
-    let mut open: Vec<u32> = good.map(|(number, _)| number).collect();
-    let mut can_reach = vec![false; future.states.len()];
-    for &state in &open {
-        can_reach[state as usize] = true;
-    }
-    while let Some(to) = open.pop() {
-        for from in into(to) {
-            if !std::mem::replace(&mut can_reach[from as usize], true) {
-                open.push(from);
-            }
-        }
-    }
+    let is_goal = future.states.iter().map(|state| (goal.reached)(world, state)).collect();
+    let can_reach = escapes(future.edges.clone(), is_goal);
     // The states of `judged` come first in `future`, ordered by their distance from the initial
     // state.
     let trap = judged.iter().zip(&can_reach).find(|(_, can_reach)| !**can_reach);

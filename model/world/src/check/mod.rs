@@ -1,4 +1,4 @@
-//! Checks of one world: [`safety`] looks for a state that violates an invariant, and [`liveness`]
+//! Checks of one world: `safety` looks for a state that violates an invariant, and [`liveness`]
 //! for a state from which progress is impossible. [`walk`] samples executions for replay on
 //! another implementation.
 
@@ -7,6 +7,6 @@ pub(crate) mod confirm;
 mod forgetting;
 pub mod liveness;
 pub(crate) mod panics;
-pub mod safety;
+pub(crate) mod safety;
 pub(crate) mod shorten;
 pub mod walk;

@@ -39,14 +39,14 @@ enum Failure {
 /// # Panics
 ///
 /// If the check panics although no step and no property of the world does.
-pub(crate) fn explained<P: Protocol, T: From<Report>>(
+pub(crate) fn explained<P: Protocol>(
     name: &str,
     make: &dyn Fn() -> World<P>,
-    check: impl FnOnce() -> T,
-) -> T {
+    check: impl FnOnce() -> Report,
+) -> Report {
     let started = Instant::now();
     catch_unwind(AssertUnwindSafe(check)).unwrap_or_else(|panic| match confirmed(name, &make()) {
-        Some(report) => Report { elapsed: started.elapsed(), ..report }.into(),
+        Some(report) => Report { elapsed: started.elapsed(), ..report },
         None => resume_unwind(panic),
     })
 }
@@ -64,7 +64,7 @@ fn confirmed<P: Protocol>(name: &str, world: &World<P>) -> Option<Report> {
         return Some(report);
     }
     search(name, &named)
-        .or_else(|| Some(Report::empty(Verdict::undecided(&wrong_symmetry(property)))))
+        .or_else(|| Some(Report::empty(Verdict::Undecided { why: wrong_symmetry(property) })))
 }
 
 /// Returns the successors of a state, or the first panic that occurs while computing them.

@@ -2,68 +2,35 @@
 //!
 //! Either the built-in engine or stateright's checker runs the search. Both visit the same states.
 
-use super::audit::{self, Equality};
 use super::confirm::{self, Doubt};
-use super::panics;
 use crate::report::counterexample::narrate;
 use crate::world::node::{Fsync, MARK_LOST_WRITE};
 use crate::world::protocol::{Kind, Protocol};
-use crate::world::{Action, NO_HALT, World};
-use ringleader_engine::check::{CENTURY, cpu_since, cpu_time};
+use crate::world::{Action, World};
+use ringleader_engine::check::{
+    Engine, Options, Progress, Report, Resource, Verdict, cpu_since, cpu_time,
+};
+use ringleader_engine::search as engine;
 use ringleader_engine::search::fingerprint::{Width, collision_odds};
-use ringleader_engine::search::{self as engine, Ending, Explore, RandomWalk, Step, WalkReport};
-use ringleader_engine::spec::{NO_PROPERTY, cut_at, wrong_symmetry};
+use ringleader_engine::search::{End, Explore, RandomWalk, Step, WalkReport};
+use ringleader_engine::spec::wrong_symmetry;
 use ringleader_trace::Trace;
 use stateright::{Checker, HasDiscoveries, Model};
 use std::time::{Duration, Instant};
-
-pub use ringleader_engine::check::{Engine, Options, Progress, Report, Resource, Verdict};
 
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How often to poll whether stateright's search has finished.
 const POLL_EVERY: Duration = Duration::from_millis(2);
 
-/// Explores a world. `make` creates a fresh world for each search that is needed.
-///
-/// The verdict is [undecided](Verdict::undecided) if the world has no property, or if random runs show that its
-/// `rebase`, its symmetry or its forgetting is wrong. A counterexample is replayed without those reductions before it is
-/// reported. A step that panics violates [`NO_PANIC`](crate::NO_PANIC).
-///
-/// A time limit applies to stateright only if it searches on several threads. Once a violation is
-/// found, no limit applies to the search for a path to it.
-///
-/// # Panics
-///
-/// If the protocol panics outside of its steps and its properties.
-#[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
-pub fn check<P: Protocol>(
-    name: &str,
-    make: &dyn Fn() -> World<P>,
-    unreachable_marks: &[&str],
-    options: Options,
-    progress: &mut dyn FnMut(Progress),
-) -> Report {
-    panics::explained(name, make, || {
-        let search = Search { name, unreachable_marks, options: &options, depth_max: None };
-        let report = search.run(make, progress);
-        let is_empty = || make().property_names().iter().all(|it| it.0 == NO_HALT);
-        let verdict = if matches!(report.verdict, Verdict::Holds) && is_empty() {
-            Verdict::undecided(NO_PROPERTY)
-        } else {
-            audit::confirm(report.verdict, make, Equality::Tested)
-        };
-        Report { verdict, ..report }
-    })
-}
-
-/// The search of [`check`], without the audit that follows a pass.
+/// A search for a state that violates an invariant. A time limit applies to stateright only if it
+/// searches on several threads. Once a violation is found, no limit applies to the search for a
+/// path to it.
 #[derive(Clone, Copy)]
 pub(crate) struct Search<'s> {
     pub(crate) name: &'s str,
     pub(crate) unreachable_marks: &'s [&'s str],
-    pub(crate) options: &'s Options,
-    pub(crate) depth_max: Option<usize>,
+    pub(crate) options: &'s Options<'s>,
 }
 
 impl Search<'_> {
@@ -75,24 +42,22 @@ impl Search<'_> {
         progress: &mut dyn FnMut(Progress),
     ) -> Report {
         let before = cpu_time();
-        let mut report = if self.options.engine == Engine::Own || self.depth_max.is_some() {
+        let mut report = if self.options.engine == Engine::Own || self.options.depth_max.is_some() {
             by_own_engine(self, &make(), progress)
         } else {
-            by_stateright(self.name, make, self.unreachable_marks, self.options, progress)
+            by_stateright(self, make, progress)
         };
         if let Verdict::Violated { property, trace } = report.verdict {
             report.verdict = match confirm::invariant(&make(), &trace) {
                 Ok(trace) => Verdict::Violated { property, trace },
-                Err(Doubt::Other(why)) => Verdict::undecided(&why),
+                Err(Doubt::Other(why)) => Verdict::Undecided { why },
                 Err(Doubt::Symmetry) => {
                     let options = &Options { checkpoint: None, ..self.options.clone() };
                     report = Search { options, ..self }.run(&|| make().with_names(), progress);
-                    match report.verdict {
-                        violated @ Verdict::Violated { .. } => violated,
-                        Verdict::Holds
-                        | Verdict::Vacuous { .. }
-                        | Verdict::Incomplete { .. }
-                        | Verdict::Unusable { .. } => Verdict::undecided(&wrong_symmetry(property)),
+                    if let violated @ Verdict::Violated { .. } = report.verdict {
+                        violated
+                    } else {
+                        Verdict::Undecided { why: wrong_symmetry(property) }
                     }
                 }
             };
@@ -102,43 +67,39 @@ impl Search<'_> {
 }
 
 fn by_own_engine<P: Protocol>(
-    search: Search<'_>,
+    Search { name, unreachable_marks, options }: Search<'_>,
     world: &World<P>,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
-    let Search { name, unreachable_marks, options, depth_max } = search;
     let mut show = |it: engine::Progress| {
         progress(Progress { states: whole(it.states), depth: it.depth });
     };
-    let (outcome, is_cut) =
-        match engine::explore_to_depth(world, &options.settings(), depth_max, &mut show) {
-            Ok(result) => result,
-            Err(error) => return Report::empty(Verdict::Unusable { why: error.to_string() }),
-        };
+    let outcome = match engine::explore(world, options, &mut show) {
+        Ok(result) => result,
+        Err(error) => return Report::empty(Verdict::Unusable { why: error.to_string() }),
+    };
     let coverage = Explore::coverage(world, &outcome.coverage);
-    let verdict = match outcome.ending {
-        Ending::Exhausted if is_cut => Verdict::undecided(&cut_at(outcome.depth)),
-        Ending::Exhausted => {
+    let verdict = match outcome.end {
+        End::Cut => Verdict::Cut { depth: outcome.depth },
+        End::Exhausted => {
             let seen = |bit: usize| outcome.seen & 1 << bit != 0;
             judge_vacuity(world, &seen, &coverage, unreachable_marks)
         }
-        Ending::Violated { property, path } => {
+        End::Violated { property, path } => {
             let (property, trace) = told(name, world, property, &path);
             Verdict::Violated { property, trace }
         }
-        Ending::OutOfTime => Verdict::Incomplete { out_of: Resource::Time },
-        Ending::OutOfMemory => Verdict::Incomplete { out_of: Resource::Memory },
+        End::OutOf(out_of) => Verdict::Incomplete { out_of },
     };
     Report {
         states: whole(outcome.states),
         transitions: whole(outcome.transitions),
         depth: outcome.depth,
         elapsed: outcome.elapsed,
-        cpu: None,
-        verdict,
         coverage,
         bytes_max: Some(outcome.bytes_max),
-        collision_odds: Some(collision_odds(outcome.states, outcome.width)),
+        collision_odds: Some(collision_odds(outcome.states, options.width)),
+        ..Report::empty(verdict)
     }
 }
 
@@ -149,7 +110,7 @@ fn by_own_engine<P: Protocol>(
 ///
 /// If the protocol panics, or if the violation occurs only because a reduction other than symmetry
 /// is wrong.
-pub fn random_walk<P: Protocol>(
+pub(crate) fn random_walk<P: Protocol>(
     name: &str,
     world: &World<P>,
     how: RandomWalk,
@@ -164,9 +125,6 @@ pub fn random_walk<P: Protocol>(
         Err(Doubt::Other(why)) => panic!("{name}: {why}"),
     }
 }
-
-// An alias for compatibility with version 0.1.0.
-pub use random_walk as roam;
 
 /// Converts a violation that the engine found into the property's name and a trace. The engine
 /// computes each step for only one naming of the nodes. If a rule depends on names, the world may
@@ -189,17 +147,14 @@ fn whole(count: u64) -> usize {
 }
 
 fn by_stateright<P: Protocol>(
-    name: &str,
+    Search { name, unreachable_marks, options }: Search<'_>,
     make: &dyn Fn() -> World<P>,
-    unreachable_marks: &[&str],
-    options: &Options,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
     let started = Instant::now();
     let mut builder =
         make().checker().threads(options.threads).finish_when(HasDiscoveries::AnyFailures);
-    // Stateright ignores the time limit on a single thread, so its search is then always complete.
-    let limit = options.time_limit.filter(|_| options.threads > 1).map(|it| it.min(CENTURY));
+    let limit = options.time_limit_of_stateright();
     if let Some(limit) = limit {
         builder = builder.timeout(limit);
     }
@@ -240,11 +195,9 @@ fn by_stateright<P: Protocol>(
         transitions: checker.state_count() - world.init_states().len(),
         depth: checker.max_depth(),
         elapsed: started.elapsed(),
-        cpu: None,
-        verdict,
         coverage,
-        bytes_max: None,
         collision_odds: Some(collision_odds(states as u64, Width::Narrow)),
+        ..Report::empty(verdict)
     }
 }
 
@@ -300,7 +253,8 @@ fn judge_vacuity<P: Protocol>(
     if !missing.is_empty() {
         Verdict::Vacuous { missing }
     } else if world.misses_halts() {
-        Verdict::undecided("halts are not judged, because the world has 32 other properties")
+        let why = "halts are not judged, because the world has 32 other properties".to_owned();
+        Verdict::Undecided { why }
     } else {
         Verdict::Holds
     }

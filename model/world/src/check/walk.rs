@@ -38,7 +38,7 @@ pub fn walk<P: Protocol>(world: &World<P>, seed: u64, steps: usize) -> Vec<(Repl
         let fsync = world.fsync_of(&state, &action);
         for (id, what) in world.node_events(&state, &action) {
             let node = world.nodes_of(&state)[usize::from(id.0)];
-            let noted = node.after_noting(protocol, &what, fsync).1;
+            let noted = node.after_noting(protocol, &what, fsync).2;
             calls.extend(noted.into_iter().map(|call| (id, call)));
         }
         state = next;

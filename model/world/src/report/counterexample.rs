@@ -4,12 +4,8 @@ use crate::world::node::{Node, NodeEvent};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
 use ringleader_engine::changes;
-use ringleader_engine::check::show;
 use ringleader_engine::search::panics::caught;
 use ringleader_trace::{Step, Trace, VERSION};
-
-pub use super::replay::replay;
-pub use ringleader_engine::check::{ReplayError, Replayed};
 
 /// The label of an [`Action::Persist`] step in a trace.
 const PERSISTS: &str = "its oldest write is durable";
@@ -159,8 +155,8 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
         NodeEvent::Pause => {
             step(id.0, None, "is paused: what happens next happens late".to_owned())
         }
-        NodeEvent::Cut(_) if action.is_stop() => step(id.0, None, "stops for good".to_owned()),
-        NodeEvent::Cut(_) if action.is_run_ahead() => {
+        NodeEvent::Stop => step(id.0, None, "stops for good".to_owned()),
+        NodeEvent::RunAhead => {
             step(id.0, None, format!("its clock runs ahead by {}", protocol.clocks().lead().0))
         }
         NodeEvent::Cut(from) => {
@@ -174,9 +170,4 @@ pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action
         NodeEvent::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),
         NodeEvent::Request { request, .. } => step(id.0, None, protocol.describe_request(&request)),
     }
-}
-
-/// Describes an action on one line, including the node at which it happens.
-pub(crate) fn in_words<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> String {
-    show(&name(world, state, action))
 }

@@ -1,5 +1,8 @@
-//! Shows executions to a person: as a [`counterexample`] trace, or in the browser [`explorer`].
+//! Shows executions to a person: as a trace, or in the browser explorer.
 
-pub mod counterexample;
-pub mod explorer;
+pub(crate) mod counterexample;
+pub(crate) mod explorer;
 pub(crate) mod replay;
+
+pub use counterexample::narrate;
+pub use replay::replay;

@@ -3,7 +3,7 @@
 use super::counterexample::{name, tell};
 use crate::world::protocol::{Kind, Protocol};
 use crate::world::{Action, State, World};
-use ringleader_engine::check::{ReplayError, Replayed, show};
+use ringleader_engine::check::{ReplayError, Replayed};
 use ringleader_engine::search::panics::{
     EVALUATING_PROPERTIES, LISTING_ACTIONS, NO_PANIC, NO_PROPERTY_PANIC, Panic, caught,
 };
@@ -74,11 +74,11 @@ pub(crate) fn follow<P: Protocol>(
                 }
             }
             if possible.is_empty() {
-                possible = names.iter().map(show).collect();
+                possible = names.iter().map(Step::to_string).collect();
             }
         }
         if longer.is_empty() {
-            return Err(ReplayError { step: number + 1, wanted: show(wanted), possible });
+            return Err(ReplayError { step: number + 1, wanted: wanted.to_string(), possible });
         }
         runs = longer;
     }

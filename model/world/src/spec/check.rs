@@ -7,7 +7,7 @@ use crate::runs::Runs;
 use crate::world::protocol::{Bounded, Kind, Property, Trigger};
 use crate::world::{NO_HALT, World, no_halt};
 use ringleader_engine::Spec;
-use ringleader_engine::check::{Answer, Listed, Options, Progress, Query, Report, Verdict};
+use ringleader_engine::check::{Listed, Options, Progress, Report, Verdict};
 use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
 use ringleader_trace::diagram;
@@ -26,7 +26,7 @@ impl<P: Bounded> WorldSpec<P> {
     pub fn assert(&self) {
         let name = self.name;
         let options = Options { threads: 1, ..Options::default() };
-        let Report { states, depth, verdict, .. } = self.check(None, options, &mut |_| ());
+        let Report { states, depth, verdict, .. } = self.check(&options, &mut |_| ());
         println!("{name}: {states} states, depth {depth}");
         match verdict {
             Verdict::Violated { property, .. } if self.expected == Some(property) => {}
@@ -39,8 +39,10 @@ impl<P: Bounded> WorldSpec<P> {
                 assert!([0, states].contains(&self.pinned), "{name} has {states} states");
             }
             Verdict::Vacuous { missing } => panic!("{name} never reaches or exercises {missing:?}"),
-            Verdict::Unusable { why } => panic!("{name}: {why}"),
-            Verdict::Incomplete { .. } => unreachable!("the search has no limit"),
+            Verdict::Undecided { why } => panic!("{name}: undecided: {why}"),
+            Verdict::Incomplete { .. } | Verdict::Cut { .. } | Verdict::Unusable { .. } => {
+                unreachable!("the search has no limit and no checkpoint")
+            }
         }
     }
 
@@ -78,14 +80,14 @@ impl<P: Bounded> WorldSpec<P> {
             .collect()
     }
 
-    /// Returns the properties that the first search of a query evaluates.
-    fn selection(&self, query: &Query<'_>) -> Vec<Property<P>> {
-        let property = query.property;
+    /// Returns the properties that the first search of a check evaluates.
+    fn selection(&self, options: &Options<'_>) -> Vec<Property<P>> {
+        let property = options.property;
         let mut properties = self.of_states();
         properties.retain(|it| match it.kind {
             Kind::Always => {
                 property.is_none_or(|property| property == it.name)
-                    && !query.ignored.contains(&it.name)
+                    && !options.ignored.contains(&it.name)
             }
             Kind::Sometimes => self.expected.is_none(),
         });
@@ -99,24 +101,26 @@ impl<P: Bounded> WorldSpec<P> {
         properties
     }
 
-    /// Creates the world in which the first search of a query runs.
-    pub(super) fn world_for(&self, query: &Query<'_>) -> World<P> {
-        let mut world = self.world_with(query.options.symmetry && self.bounds.symmetry);
-        if query.is_example || query.ignored.contains(&NO_PANIC) {
+    /// Creates the world in which the first search of a check runs.
+    pub(super) fn world_for(&self, options: &Options<'_>) -> World<P> {
+        let mut world = self.world_with(options.symmetry && self.bounds.symmetry);
+        if options.is_example || options.ignored.contains(&NO_PANIC) {
             world.skip_panics();
         }
-        if query.is_example {
-            world.set_properties(self.never(query.property.unwrap_or_default()));
+        if options.is_example {
+            world.set_properties(self.never(options.property.unwrap_or_default()));
         } else if self.goal.is_none() {
-            world.set_properties(self.selection(query));
-            if query.property.is_none_or(|it| it == NO_HALT) && !query.ignored.contains(&NO_HALT) {
+            world.set_properties(self.selection(options));
+            if options.property.is_none_or(|it| it == NO_HALT)
+                && !options.ignored.contains(&NO_HALT)
+            {
                 world.watch_halts();
             }
         }
         world
     }
 
-    /// Returns the reason why a query cannot be decided, if the requested property is unknown or
+    /// Returns the reason why a check cannot be decided, if the requested property is unknown or
     /// the model's properties conflict.
     fn refusal(&self, property: Option<&str>) -> Option<String> {
         let known = [self.properties(), self.disclaimed(), self.built_in()].concat();
@@ -138,69 +142,78 @@ impl<P: Bounded> WorldSpec<P> {
             })
     }
 
-    /// Answers a query. Does not catch panics.
-    pub(super) fn decide(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        if query.is_example {
-            return self.check_states(query, &|| self.world_for(query), progress).into();
+    /// Runs the searches that the options ask for. Does not catch panics.
+    pub(super) fn decide(
+        &self,
+        options: &Options<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        if options.is_example {
+            return self.check_states(options, &|| self.world_for(options), progress);
         }
-        if let Some(why) = self.refusal(query.property) {
-            return Verdict::undecided(&why).into();
+        if let Some(why) = self.refusal(options.property) {
+            return Report::empty(Verdict::Undecided { why });
         }
-        let mut answer: Answer = match &self.goal {
-            Some(goal) if query.ignored.contains(&goal.name) => return Verdict::Holds.into(),
+        let mut report = match &self.goal {
+            Some(goal) if options.ignored.contains(&goal.name) => {
+                return Report::empty(Verdict::Holds);
+            }
             Some(goal) => {
-                let limits = (query.options.time_limit, query.depth_max);
                 let report =
-                    liveness::search(self.name, &self.world_for(query), goal, limits, progress);
-                self.unreduced(report.into(), query, "a way out of a trap needs every step")
+                    liveness::search(self.name, &self.world_for(options), goal, options, progress);
+                self.unreduced(report, options, "a way out of a trap needs every step")
             }
-            None if query.property.is_some_and(|it| self.is_of_runs(it)) => {
-                self.unreduced(self.check_runs_alone(query, progress), query, OF_RUNS)
+            None if options.property.is_some_and(|it| self.is_of_runs(it)) => {
+                self.unreduced(self.check_runs_alone(options, progress), options, OF_RUNS)
             }
-            None => self.check_both(query, progress),
+            None => self.check_both(options, progress),
         };
-        // Skip the audit if an earlier query hit a panic, because the audit's runs would hit it
+        // Skip the audit if an earlier check hit a panic, because the audit's runs would hit it
         // again.
-        if ![NO_PANIC, NO_PROPERTY_PANIC].iter().any(|it| query.ignored.contains(it)) {
-            let world = || self.world_with(query.options.symmetry && self.bounds.symmetry);
-            answer.report.verdict = audit::confirm(answer.report.verdict, &world, self.equality);
+        if ![NO_PANIC, NO_PROPERTY_PANIC].iter().any(|it| options.ignored.contains(it)) {
+            let world = || self.world_with(options.symmetry && self.bounds.symmetry);
+            report.verdict = audit::confirm(report.verdict, &world, self.equality);
         }
         if self.equality == Equality::Assumed {
-            answer
+            report
                 .notes
                 .push("assumes that nodes and messages which are equal behave alike".to_owned());
         }
-        answer
+        report
     }
 
-    /// Checks the invariants. If they hold and the query does not name a single property, also
+    /// Checks the invariants. If they hold and the options do not name a single property, also
     /// checks the properties of runs.
-    fn check_both(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        let Answer { report, notes, .. } = self.check_invariants(query, progress);
-        let has_passed = matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. })
-            || report.verdict.is_cut();
-        let mut answer = if query.property.is_some() || !has_passed {
-            report.into()
-        } else if !self.of_runs.is_empty() {
-            self.unreduced(self.check_runs(query, report, progress), query, OF_RUNS)
-        } else if self.of_states().is_empty() {
-            Report { verdict: Verdict::undecided(NO_PROPERTY), ..report }.into()
-        } else {
-            report.into()
-        };
-        answer.notes.splice(0..0, notes);
-        answer
+    fn check_both(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+        let mut report = self.check_invariants(options, progress);
+        let has_passed = matches!(
+            report.verdict,
+            Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Cut { .. }
+        );
+        if options.property.is_none() && has_passed {
+            if !self.of_runs.is_empty() {
+                return self.unreduced(
+                    self.check_runs(options, report, progress),
+                    options,
+                    OF_RUNS,
+                );
+            }
+            if self.of_states().is_empty() {
+                report.verdict = Verdict::Undecided { why: NO_PROPERTY.to_owned() };
+            }
+        }
+        report
     }
 
     /// Searches the states of the world that `make` returns.
     pub(super) fn check_states(
         &self,
-        query: &Query<'_>,
+        options: &Options<'_>,
         make: &dyn Fn() -> World<P>,
         progress: &mut dyn FnMut(Progress),
     ) -> Report {
         let (property, depth_max, mut options) =
-            (query.property, query.depth_max, query.options.clone());
+            (options.property, options.depth_max, options.clone());
         if let Some(at) = &mut options.checkpoint {
             // Record what is explored and for which property, so that a checkpoint of a different
             // search is rejected.
@@ -217,7 +230,6 @@ impl<P: Bounded> WorldSpec<P> {
             name: self.name,
             unreachable_marks: &self.unreachable,
             options: &options,
-            depth_max,
         };
         let mut report = search.run(make, progress);
         if let Verdict::Vacuous { missing } = &mut report.verdict {
@@ -239,59 +251,58 @@ impl<P: Bounded> WorldSpec<P> {
     /// Checks one property of runs. In a world, a node that has halted keeps running, and so could
     /// reach a goal that a real node never would. The property is therefore undecided if it holds
     /// in a world where a node can halt.
-    fn check_runs_alone(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        let mut for_halts = query.clone();
+    fn check_runs_alone(
+        &self,
+        options: &Options<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        let mut for_halts = options.clone();
         for_halts.property = Some(NO_HALT);
         let halts = self.check_states(&for_halts, &|| self.world_for(&for_halts), progress);
-        if matches!(halts.verdict, Verdict::Incomplete { .. } | Verdict::Unusable { .. })
-            && !halts.verdict.is_cut()
-        {
-            return halts.into();
+        if matches!(
+            halts.verdict,
+            Verdict::Incomplete { .. } | Verdict::Undecided { .. } | Verdict::Unusable { .. }
+        ) {
+            return halts;
         }
         let before =
             Report { elapsed: halts.elapsed, cpu: halts.cpu, ..Report::empty(Verdict::Holds) };
-        let mut answer = self.check_runs(query, before, progress);
-        if matches!(
-            (&halts.verdict, &answer.report.verdict),
-            (Verdict::Violated { .. }, Verdict::Holds)
-        ) {
-            answer.report.verdict = Verdict::undecided(
-                "a node halts, and the property may hold only because the checker lets it go on; check all \
-                 properties to see the halt",
-            );
+        let mut report = self.check_runs(options, before, progress);
+        if matches!((&halts.verdict, &report.verdict), (Verdict::Violated { .. }, Verdict::Holds)) {
+            let why = "a node halts, and the property may hold only because the checker lets it go on; check \
+                       all properties to see the halt";
+            report.verdict = Verdict::Undecided { why: why.to_owned() };
         }
-        answer
+        report
     }
 
     /// Checks the properties of runs, and merges the result with `before`, the report of the
     /// preceding search.
     fn check_runs(
         &self,
-        query: &Query<'_>,
+        options: &Options<'_>,
         before: Report,
         progress: &mut dyn FnMut(Progress),
-    ) -> Answer {
-        let mut query = query.clone();
-        query.options.symmetry = false;
-        query.options.time_limit =
-            query.options.time_limit.map(|it| it.saturating_sub(before.elapsed));
-        if let Some(at) = &mut query.options.checkpoint {
+    ) -> Report {
+        let mut options = options.clone();
+        options.symmetry = false;
+        options.time_limit = options.time_limit.map(|it| it.saturating_sub(before.elapsed));
+        if let Some(at) = &mut options.checkpoint {
             at.path.as_mut_os_string().push(".runs");
         }
-        let mut answer = self.runs(self.world_for(&query)).answer(&query, progress);
-        let report = answer.report;
+        let report = Listed::check(&self.runs(self.world_for(&options)), &options, progress);
         let verdict = match (before.verdict, report.verdict) {
-            (open @ (Verdict::Vacuous { .. } | Verdict::Unusable { .. }), Verdict::Holds) => open,
-            (cut @ Verdict::Unusable { .. }, Verdict::Vacuous { .. }) => cut,
+            (open @ (Verdict::Vacuous { .. } | Verdict::Cut { .. }), Verdict::Holds) => open,
+            (cut @ Verdict::Cut { .. }, Verdict::Vacuous { .. }) => cut,
             // Run the audit before reporting a violation. A run that makes no progress may be the
             // result of a wrong `rebase` that keeps a timeout from expiring.
             (_, violated @ Verdict::Violated { .. }) => {
                 let doubt = caught(|| audit::doubt(&self.world_with(false), self.equality));
-                doubt.ok().flatten().map_or(violated, |why| Verdict::undecided(&why))
+                doubt.ok().flatten().map_or(violated, |why| Verdict::Undecided { why })
             }
             (_, verdict) => verdict,
         };
-        answer.report = Report {
+        Report {
             states: before.states + report.states,
             transitions: before.transitions + report.transitions,
             depth: before.depth.max(report.depth),
@@ -303,7 +314,7 @@ impl<P: Bounded> WorldSpec<P> {
             collision_odds: report
                 .collision_odds
                 .map(|it| it + before.collision_odds.unwrap_or(0.0)),
-        };
-        answer
+            notes: [before.notes, report.notes].concat(),
+        }
     }
 }

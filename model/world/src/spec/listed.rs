@@ -2,14 +2,13 @@
 
 use super::WorldSpec;
 use crate::check::{panics, safety};
-use crate::report::counterexample::{describe_start, replay};
-use crate::report::explorer::{Explorer, Readable};
+use crate::report::counterexample::describe_start;
+use crate::report::explorer::Explorer;
+use crate::report::replay::replay;
 use crate::world::node::Fsync;
 use crate::world::protocol::{Bounded, Kind};
 use crate::world::{ACTION_KINDS, NO_HALT};
-use ringleader_engine::check::{
-    Answer, Listed, Options, Progress, Query, ReplayError, Replayed, Report, specs,
-};
+use ringleader_engine::check::{Listed, Options, Progress, ReplayError, Replayed, Report};
 use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use ringleader_engine::search::{RandomWalk, WalkReport};
 use ringleader_engine::spec::Parameter;
@@ -139,13 +138,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
             || self.world_with(false).property_names().iter().any(|it| it.0 == property)
     }
 
-    fn check(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        self.answer(&Query::new(property, options), progress).report
+    fn check(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+        let options = &Options { property: options.property.or(self.expected), ..options.clone() };
+        panics::explained(self.name, &|| self.world_for(options), || self.decide(options, progress))
     }
 
     fn roam(
@@ -159,11 +154,11 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         if violated.is_some() || self.of_runs.iter().all(|it| it.is_liveness) {
             return (of_states, violated);
         }
-        specs::random_walk(&self.runs(self.world_with(false)), how, progress)
+        self.runs(self.world_with(false)).roam(how, progress)
     }
 
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
-        let of_runs = || specs::replay(&self.runs(self.world_with(false)), trace);
+        let of_runs = || self.runs(self.world_with(false)).replay(trace);
         if self.is_of_runs(&trace.property) {
             return of_runs();
         }
@@ -179,13 +174,7 @@ impl<P: Bounded> Listed for WorldSpec<P> {
     }
 
     fn explore(&self, address: SocketAddr) {
-        let _ = Readable(Explorer(self.world_with(false))).checker().serve(address);
-    }
-
-    fn answer(&self, query: &Query<'_>, progress: &mut dyn FnMut(Progress)) -> Answer {
-        let mut query = query.clone();
-        query.property = query.property.or(self.expected);
-        panics::explained(self.name, &|| self.world_for(&query), || self.decide(&query, progress))
+        let _ = Explorer(self.world_with(false)).checker().serve(address);
     }
 
     fn situations(&self) -> Vec<&'static str> {

@@ -6,7 +6,7 @@ use crate::check::{confirm, shorten};
 use crate::world::World;
 use crate::world::protocol::Bounded;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_engine::check::{Answer, Progress, Query, Reduction, Report, Verdict};
+use ringleader_engine::check::{Options, Progress, Reduction, Report, Verdict};
 use ringleader_engine::search::{Checkpoint, RandomWalk, random_walk};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,50 +63,51 @@ fn dropped_earlier(checkpoint: Option<&Checkpoint>, taken: &[Reduction]) -> Vec<
 }
 
 impl<P: Bounded> WorldSpec<P> {
-    /// Returns the reductions that the model or the query requests.
-    fn wanted(&self, query: &Query<'_>) -> Vec<Reduction> {
-        let mut wanted = [&self.reductions[..], &query.added_reductions].concat();
-        wanted.retain(|it| !query.removed_reductions.contains(it));
+    /// Returns the reductions that the model or the options request.
+    fn wanted(&self, options: &Options<'_>) -> Vec<Reduction> {
+        let mut wanted = [&self.reductions[..], &options.added_reductions].concat();
+        wanted.retain(|it| !options.removed_reductions.contains(it));
         wanted.sort_unstable();
         wanted.dedup();
         wanted
     }
 
-    /// Adds a note to `answer` for each requested reduction, saying why this search does not use
+    /// Adds a note to `report` for each requested reduction, saying why this search does not use
     /// it.
-    pub(super) fn unreduced(&self, mut answer: Answer, query: &Query<'_>, why: &str) -> Answer {
-        answer.notes.extend(self.wanted(query).into_iter().map(|it| describe_off(it, why)));
-        answer
+    pub(super) fn unreduced(&self, mut report: Report, options: &Options<'_>, why: &str) -> Report {
+        report.notes.extend(self.wanted(options).into_iter().map(|it| describe_off(it, why)));
+        report
     }
 
     /// Checks the invariants with those of the requested reductions that are safe for them.
     pub(super) fn check_invariants(
         &self,
-        query: &Query<'_>,
+        options: &Options<'_>,
         progress: &mut dyn FnMut(Progress),
-    ) -> Answer {
-        let (mut taken, mut notes) = (self.wanted(query), Vec::new());
+    ) -> Report {
+        let (mut taken, mut notes) = (self.wanted(options), Vec::new());
         taken.retain(|&it| {
-            let obstacle = self.obstacle_to(it, query);
+            let obstacle = self.obstacle_to(it, options);
             notes.extend(obstacle.map(|why| describe_off(it, why)));
             obstacle.is_none()
         });
-        let checkpoint = query.options.checkpoint.clone();
-        let (mut query, mut spent) = (query.clone(), Report::empty(Verdict::Holds));
+        let checkpoint = options.checkpoint.clone();
+        let (mut options, mut spent) = (options.clone(), Report::empty(Verdict::Holds));
         let mut dropped = dropped_earlier(checkpoint.as_ref(), &taken);
         taken.retain(|it| !dropped.contains(it));
         notes.extend(
             dropped.iter().map(|&it| describe_off(it, "the saved search had turned it off")),
         );
         let mut report = loop {
-            query.options.checkpoint = checkpoint.as_ref().map(|it| without(it, &dropped));
+            options.checkpoint = checkpoint.as_ref().map(|it| without(it, &dropped));
             let saw_silence = Arc::new(AtomicBool::new(false));
             let make = || {
-                let mut world = taken.iter().copied().fold(self.world_for(&query), World::reduced);
+                let mut world =
+                    taken.iter().copied().fold(self.world_for(&options), World::reduced);
                 world.report_silence_to(&saw_silence);
                 world
             };
-            let report = self.check_states(&query, &make, progress);
+            let report = self.check_states(&options, &make, progress);
             let Some((doubted, why)) =
                 doubt(&taken, &report.verdict, saw_silence.load(Ordering::Relaxed))
             else {
@@ -116,12 +117,12 @@ impl<P: Bounded> WorldSpec<P> {
             taken.retain(|&it| it != doubted);
             dropped.push(doubted);
             dropped.sort_unstable();
-            begin_again(&mut query, &report);
+            begin_again(&mut options, &report);
             add_time(&mut spent, &report);
         };
         if !taken.is_empty() && matches!(report.verdict, Verdict::Violated { .. }) {
             let is_shortest;
-            (report, is_shortest) = self.shortened(report, (&mut query, &mut spent), progress);
+            (report, is_shortest) = self.shortened(report, (&mut options, &mut spent), progress);
             let names: Vec<_> = taken.drain(..).map(Reduction::name).collect();
             notes.push(if is_shortest {
                 format!(
@@ -137,25 +138,20 @@ impl<P: Bounded> WorldSpec<P> {
         }
         add_time(&mut spent, &report);
         (report.elapsed, report.cpu) = (spent.elapsed, spent.cpu);
-        if matches!(report.verdict, Verdict::Holds)
-            && query.options.symmetry
-            && self.bounds.symmetry
-        {
+        if matches!(report.verdict, Verdict::Holds) && options.symmetry && self.bounds.symmetry {
             notes.extend(describe_symmetry(&self.protocol.interchangeable_sets()));
         }
-        let mut answer = Answer::from(report);
-        answer.notes = taken.into_iter().map(describe).chain(notes).collect();
-        answer
+        Report { notes: taken.into_iter().map(describe).chain(notes).collect(), ..report }
     }
 
-    /// Returns the reason why a query's search cannot use a reduction, if that is known before the
+    /// Returns the reason why a search cannot use a reduction, if that is known before the
     /// search.
-    fn obstacle_to(&self, reduction: Reduction, query: &Query<'_>) -> Option<&'static str> {
-        let whole = self.world_for(query);
+    fn obstacle_to(&self, reduction: Reduction, options: &Options<'_>) -> Option<&'static str> {
+        let whole = self.world_for(options);
         let is_refuted = || random_walk(&whole, WALKS, &mut |_| ()).violated.is_some();
         whole
             .obstacle_to(reduction)
-            .or(query.depth_max.map(|_| "a depth limit counts the steps of the whole world"))
+            .or(options.depth_max.map(|_| "a depth limit counts the steps of the whole world"))
             .or_else(|| {
                 (reduction == Reduction::DoomedNode && is_refuted())
                     .then_some("a random run without it violates a property")
@@ -167,12 +163,12 @@ impl<P: Bounded> WorldSpec<P> {
     fn shortened(
         &self,
         mut report: Report,
-        (query, spent): (&mut Query<'_>, &mut Report),
+        (options, spent): (&mut Options<'_>, &mut Report),
         progress: &mut dyn FnMut(Progress),
     ) -> (Report, bool) {
         if report.states <= SEARCH_AGAIN_MAX {
-            begin_again(query, &report);
-            let whole = self.check_states(query, &|| self.world_for(query), progress);
+            begin_again(options, &report);
+            let whole = self.check_states(options, &|| self.world_for(options), progress);
             if matches!(whole.verdict, Verdict::Violated { .. }) {
                 add_time(spent, &report);
                 return (whole, true);
@@ -180,7 +176,7 @@ impl<P: Bounded> WorldSpec<P> {
             add_time(spent, &whole);
         }
         if let Verdict::Violated { trace, .. } = &mut report.verdict {
-            let world = self.world_for(query);
+            let world = self.world_for(options);
             if let Ok(shorter) =
                 confirm::invariant(&world, &shorten::trace(&world.with_names(), trace))
             {
@@ -209,21 +205,22 @@ fn doubt(
                 .find(|it| taken.contains(it));
             suspect.map(|it| (it, "something never happened with it"))
         }
-        Verdict::Unusable { .. } if verdict.why_undecided().is_some() => {
+        Verdict::Undecided { .. } => {
             taken.first().map(|&it| (it, "the check was undecided with it"))
         }
         Verdict::Holds
         | Verdict::Violated { .. }
         | Verdict::Incomplete { .. }
+        | Verdict::Cut { .. }
         | Verdict::Unusable { .. } => None,
     }
     .filter(is_taken)
 }
 
-/// Prepares a query for another search, which gets the remaining time but no checkpoint.
-fn begin_again(query: &mut Query<'_>, last: &Report) {
-    query.options.checkpoint = None;
-    query.options.time_limit = query.options.time_limit.map(|it| it.saturating_sub(last.elapsed));
+/// Prepares the options for another search, which gets the remaining time but no checkpoint.
+fn begin_again(options: &mut Options<'_>, last: &Report) {
+    options.checkpoint = None;
+    options.time_limit = options.time_limit.map(|it| it.saturating_sub(last.elapsed));
 }
 
 fn add_time(spent: &mut Report, search: &Report) {

@@ -42,33 +42,15 @@ pub enum Action {
     Pass(u8),
     /// A node is paused.
     Pause(u8),
-    /// The links to a node from the nodes in this bit mask are cut. If the mask holds the node itself, the node stops
-    /// for good. If the mask is empty, the node's clock [runs ahead](crate::world::clock).
+    /// The links to a node from the nodes in this bit mask are cut.
     Cut(u8, u8),
+    /// A node stops for good.
+    Stop(u8),
+    /// A node's clock [runs ahead](crate::world::clock).
+    RunAhead(u8),
 }
 
 impl Action {
-    /// Returns the action by which a node stops permanently. It is encoded as a `Cut`, because this
-    /// enum is part of the released API and cannot get a new variant.
-    pub(crate) fn stop(id: u8) -> Self {
-        Self::Cut(id, 1 << id)
-    }
-
-    /// Returns whether this action stops a node permanently.
-    pub(crate) fn is_stop(&self) -> bool {
-        matches!(*self, Self::Cut(id, _) if *self == Self::stop(id))
-    }
-
-    /// Returns the action by which a node's clock runs ahead.
-    pub(crate) fn run_ahead(id: u8) -> Self {
-        Self::Cut(id, 0)
-    }
-
-    /// Returns whether this action makes a node's clock run ahead.
-    pub(crate) fn is_run_ahead(&self) -> bool {
-        matches!(self, Self::Cut(_, 0))
-    }
-
     /// Returns the action's index in [`ACTION_KINDS`], under which coverage counts it.
     pub(super) fn kind(&self) -> Option<u8> {
         match self {
@@ -81,7 +63,9 @@ impl Action {
             Self::Pass(_) => Some(6),
             Self::Pause(_) => Some(7),
             Self::Cut(..) => Some(8),
-            Self::Chore(..) => Some(9),
+            Self::Stop(_) => Some(9),
+            Self::RunAhead(_) => Some(10),
+            Self::Chore(..) => Some(11),
             Self::LoseAll => None,
         }
     }
@@ -93,7 +77,11 @@ impl Action {
         let (id, other, more) = match *self {
             Self::Deliver { from, to, message } => (to, from, message),
             Self::Hear { from, to } => (to, from, 0),
-            Self::Persist(id) | Self::Crash(id) | Self::Pause(id) => (id, 0, 0),
+            Self::Persist(id)
+            | Self::Crash(id)
+            | Self::Pause(id)
+            | Self::Stop(id)
+            | Self::RunAhead(id) => (id, 0, 0),
             Self::Fire(id, which)
             | Self::Ask(id, which)
             | Self::Chore(id, which)
@@ -119,7 +107,9 @@ impl Action {
             6 => Self::Pass(which),
             7 => Self::Pause(id),
             8 => Self::Cut(id, which),
-            9 => Self::Chore(id, which),
+            9 => Self::Stop(id),
+            10 => Self::RunAhead(id),
+            11 => Self::Chore(id, which),
             _ => return None,
         })
     }
@@ -135,15 +125,29 @@ impl Action {
             | Self::Ask(id, _)
             | Self::Chore(id, _)
             | Self::Pause(id)
-            | Self::Cut(id, _) => Some(id),
+            | Self::Cut(id, _)
+            | Self::Stop(id)
+            | Self::RunAhead(id) => Some(id),
             Self::LoseAll | Self::Pass(_) => None,
         }
     }
 }
 
 /// The names of the kinds of actions, for coverage.
-pub const ACTION_KINDS: [&str; 10] =
-    ["deliver", "hear", "persist", "crash", "timer", "request", "time", "pause", "cut", "chore"];
+pub const ACTION_KINDS: [&str; 12] = [
+    "deliver",
+    "hear",
+    "persist",
+    "crash",
+    "timer",
+    "request",
+    "time",
+    "pause",
+    "cut",
+    "stop",
+    "early tick",
+    "chore",
+];
 
 /// The kind field of a code that stands for no action.
 pub(super) const NO_KIND: u8 = 15;
@@ -183,7 +187,7 @@ impl<P: Protocol> World<P> {
         let may_stop = self.may_stop(state);
         for id in (0..count).filter(|&id| !self.has_stopped(state, id)) {
             self.own_actions(state, id, actions);
-            actions.extend(may_stop.then(|| Action::stop(id)));
+            actions.extend(may_stop.then_some(Action::Stop(id)));
             for from in (0..count).filter(|&from| from != id) {
                 self.implicit_between(state, (from, id), actions);
             }
@@ -304,7 +308,7 @@ impl<P: Protocol> World<P> {
             actions.push(Action::Pause(id));
         }
         if self.has_early_ticks() && !node.is_ahead() {
-            actions.push(Action::run_ahead(id));
+            actions.push(Action::RunAhead(id));
         }
         if self.protocol.cuts_links() && node.deaf_to().size() == 0 {
             let others = (1_u8..1 << count).filter(|from| from & 1 << id == 0);
@@ -330,6 +334,8 @@ mod tests {
             Action::Pass(31),
             Action::Pause(3),
             Action::Cut(1, 29),
+            Action::Stop(6),
+            Action::RunAhead(5),
             Action::Chore(2, 4),
         ];
         for (kind, action) in (0..).zip(all) {

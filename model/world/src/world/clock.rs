@@ -40,7 +40,7 @@ impl Clocks {
     /// Returns the number of ways in which the clocks of `nodes` nodes may advance in one time
     /// step. Each way is a bit mask, in which bit `i` is set if node `i` is fast.
     #[must_use]
-    pub fn ways(self, nodes: u8) -> u8 {
+    pub(crate) fn ways(self, nodes: u8) -> u8 {
         match self {
             Self::Off => 0,
             Self::Free { fastest, .. } if fastest > 1 => 1 << nodes,
@@ -92,7 +92,7 @@ impl Clocks {
 
 /// The interval, relative to the present, in which an armed timer may fire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Window {
+pub(crate) struct Window {
     earliest: Tick,
     latest: Tick,
 }

@@ -17,9 +17,6 @@ use ringleader_engine::search::{Explore, Found, JournalError, Step};
 /// The memo tables of one search thread.
 pub struct Worker<'w>(Box<dyn AnyWorker + 'w>);
 
-// An alias for compatibility with version 0.1.0.
-pub use Worker as Desk;
-
 impl<P: Protocol> World<P> {
     /// Decodes a state that a worker of this world packed, without evaluating its properties.
     /// Returns `None` if the bytes are not a valid encoding.
@@ -48,7 +45,7 @@ impl<P: Protocol> World<P> {
     /// # Panics
     ///
     /// If the step's states were not packed by this world.
-    pub fn action_of(&self, step: &Step) -> Option<Action> {
+    pub(crate) fn action_of(&self, step: &Step) -> Option<Action> {
         let open = |packed| self.unpack(packed).expect("packed by this world");
         let (state, after) = (open(&step.packed), open(&step.after));
         let mut found = None;

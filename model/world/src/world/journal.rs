@@ -11,7 +11,7 @@ use crate::world::node::Node;
 use crate::world::protocol::Protocol;
 use ringleader_core::ids::ReplicaId;
 use ringleader_engine::search::JournalError;
-use ringleader_engine::search::packed::{put_number, take_number};
+use ringleader_engine::search::varint::{put_number, take_number};
 use rustc_hash::FxHasher;
 use std::hash::{Hash, Hasher};
 use std::sync::MutexGuard;

@@ -16,16 +16,15 @@
 //! `action` lists the enabled actions, `step` applies one, `network` and `reduce` shrink the
 //! result, and `verdict` evaluates the properties. These modules define the model, and stateright
 //! runs them directly. The built-in engine computes the same transitions by table lookup
-//! ([`explore`], `memo`). In worlds that the tables do not cover, it too runs the definition
+//! (`explore`, `memo`). In worlds that the tables do not cover, it too runs the definition
 //! directly (`untabled`). `journal` lets another process resume from a checkpoint.
 
 pub mod clock;
-pub mod either;
-pub mod explore;
 pub mod node;
 pub mod protocol;
 
 mod action;
+mod explore;
 mod journal;
 mod memo;
 mod network;
@@ -79,10 +78,6 @@ pub struct Bounds {
 pub const NODES_MAX: usize = 7;
 /// The built-in property that no node halts or breaks the contract with its driver: see [`Node::violation`].
 pub const NO_HALT: &str = "NO-HALT";
-/// The name under which coverage counts the nodes that stop for good.
-pub(crate) const STOP: &str = "stop";
-/// The name under which coverage counts the clocks that run ahead.
-const EARLY_TICK: &str = "early tick";
 /// The placeholder state id for a node that the world does not have.
 const NOBODY: u32 = u32::MAX;
 
@@ -279,7 +274,6 @@ impl<P: Protocol> World<P> {
     ///
     /// Prefer [`WorldSpec::reduce`](crate::WorldSpec::reduce), which also guards against misleading
     /// results for properties that a reduction affects.
-    #[doc(hidden)]
     #[must_use]
     pub fn reduced(mut self, reduction: Reduction) -> Self {
         if self.obstacle_to(reduction).is_none() {
@@ -434,23 +428,15 @@ impl<P: Protocol> World<P> {
             "time" => clocks != Clocks::Off,
             "pause" => clocks.pauses() > 0,
             "cut" => self.protocol.cuts_links(),
+            "stop" => self.stops > 0,
             // Do not require early ticks, because a clock runs ahead only while its node is waiting
             // for something.
-            EARLY_TICK => false,
+            "early tick" => false,
             "chore" => self.protocol.has_chores(),
             _ => true,
         };
         let count = |number: usize| counts.get(number).copied().unwrap_or(0);
-        // Stops and early ticks are encoded as cuts, so a world without real cuts reports the cut
-        // counter under their names.
-        let cut = match (self.protocol.cuts_links(), self.stops > 0, self.has_early_ticks()) {
-            (false, true, false) => STOP,
-            (false, true, true) => "stop or early tick",
-            (false, false, true) => EARLY_TICK,
-            _ => "cut",
-        };
-        let names = ACTION_KINDS.iter().map(|&it| if it == "cut" { cut } else { it });
-        let names = names.chain(self.protocol.marks().iter().copied());
+        let names = ACTION_KINDS.iter().chain(self.protocol.marks()).copied();
         let counted = names.enumerate().map(|(number, name)| (name, count(number)));
         counted.filter(|(name, count)| has(name) || *count > 0).collect()
     }
@@ -584,7 +570,6 @@ impl<P: Protocol> World<P> {
 
     /// Returns the state after an action, without renaming nodes for symmetry. Returns `None` if
     /// the state does not change.
-    #[doc(hidden)]
     pub fn successor(&self, state: &State, action: &Action) -> Option<State> {
         if *action == Action::LoseAll {
             return self.without_messages(state);

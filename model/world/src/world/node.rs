@@ -38,9 +38,10 @@ pub struct Node<P: Protocol> {
     is_ahead: bool,
     /// The number of times that the node may still be paused.
     pauses_left: u8,
-    /// The senders whose messages no longer arrive here. If the set contains this node itself, the
-    /// node has stopped permanently.
+    /// The senders whose messages no longer arrive here.
     deaf_to: ReplicaSet,
+    /// Whether the node has stopped for good.
+    has_stopped: bool,
     /// The first invariant that was violated on this node.
     pub violation: Option<&'static str>,
 }
@@ -87,7 +88,7 @@ pub enum Fsync {
 impl Fsync {
     /// Returns the mode that applies to a step after which `crashes` more crashes may happen.
     #[must_use]
-    pub fn with_crashes_left(self, crashes: u8) -> Self {
+    pub(crate) fn with_crashes_left(self, crashes: u8) -> Self {
         match self {
             Self::OwnStepUntilLastCrash { .. } if crashes == 0 => Self::Immediate,
             Self::OwnStepUntilLastCrash { pending_max } => Self::OwnStep { pending_max },
@@ -114,10 +115,12 @@ pub enum NodeEvent<P: Protocol> {
     Pass(Tick),
     /// The node is paused.
     Pause,
-    /// The links from these nodes are cut. If the set contains the node itself, the node stops
-    /// permanently. If the set is empty and clocks drift, the node's clock [runs
-    /// ahead](crate::world::clock).
+    /// The links from these nodes are cut.
     Cut(ReplicaSet),
+    /// The node stops for good.
+    Stop,
+    /// The node's clock [runs ahead](crate::world::clock).
+    RunAhead,
     /// The host takes a background action.
     Chore(u8),
     /// A timer fires.
@@ -130,10 +133,6 @@ pub enum NodeEvent<P: Protocol> {
         request: <M<P> as Machine>::Request,
     },
 }
-
-// The released name.
-#[doc(hidden)]
-pub use self::NodeEvent as Stimulus;
 
 /// A recorded call of a node's machine and its effects, so that another driver can repeat the call
 /// and compare the results.
@@ -229,7 +228,7 @@ impl<P: Protocol> Node<P> {
 
     /// Like [`Node::start`], but also returns the calls of the machine.
     #[must_use]
-    pub fn start_noting(protocol: &P, id: ReplicaId) -> (Self, Vec<Call<P>>) {
+    pub(crate) fn start_noting(protocol: &P, id: ReplicaId) -> (Self, Vec<Call<P>>) {
         let mut out = Outbox::noting();
         (Self::first_start(protocol, id, &mut out), out.calls.unwrap_or_default())
     }
@@ -269,6 +268,7 @@ impl<P: Protocol> Node<P> {
             is_ahead: false,
             pauses_left: protocol.clocks().pauses(),
             deaf_to: ReplicaSet::default(),
+            has_stopped: false,
             violation: None,
         };
         node.carry_out(protocol, &mut effects, out);
@@ -354,6 +354,7 @@ impl<P: Protocol> Node<P> {
             is_ahead: self.is_ahead,
             pauses_left: self.pauses_left,
             deaf_to: self.deaf_to.iter().map(name).collect(),
+            has_stopped: self.has_stopped,
             violation: self.violation,
         }
     }
@@ -368,14 +369,14 @@ impl<P: Protocol> Node<P> {
 
     /// Removes duplicate waiting effects, and keeps the copy that waits for the earliest write. The
     /// network may deliver a message any number of times, so a second copy adds no behavior.
-    pub fn wait_once(&mut self) {
+    pub(crate) fn wait_once(&mut self) {
         let mut known = BTreeSet::new();
         self.waiting.retain(|(_, what)| known.insert(what.clone()));
     }
 
     /// Returns a copy of this node without the waiting messages that match `is_meant`.
     #[must_use]
-    pub fn without_sends(
+    pub(crate) fn without_sends(
         &self,
         is_meant: &dyn Fn(ReplicaId, &<M<P> as Machine>::Message) -> bool,
     ) -> Self {
@@ -441,7 +442,7 @@ impl<P: Protocol> Node<P> {
     /// stays as it was at that moment.
     #[must_use]
     pub fn has_stopped(&self) -> bool {
-        self.deaf_to.contains(self.id)
+        self.has_stopped
     }
 
     /// Applies one event to the node, along with all its immediate local consequences. Returns the
@@ -452,22 +453,9 @@ impl<P: Protocol> Node<P> {
         (self.next(protocol, what, fsync, &mut out), out)
     }
 
-    /// Like [`Node::after`], but returns the calls of the machine instead of the outputs.
+    /// Like [`Node::after`], but also returns the calls of the machine.
     #[must_use]
     pub fn after_noting(
-        &self,
-        protocol: &P,
-        what: &NodeEvent<P>,
-        fsync: Fsync,
-    ) -> (Self, Vec<Call<P>>) {
-        let (node, _, calls) = self.after_in_full(protocol, what, fsync);
-        (node, calls)
-    }
-
-    /// Returns the results of both [`Node::after`] and [`Node::after_noting`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn after_in_full(
         &self,
         protocol: &P,
         what: &NodeEvent<P>,
@@ -487,7 +475,7 @@ impl<P: Protocol> Node<P> {
                 node.is_ahead = false;
                 return node;
             }
-            NodeEvent::Cut(from) if from.size() == 0 && protocol.clocks().lead() > Tick(0) => {
+            NodeEvent::RunAhead => {
                 node.pass(protocol, protocol.clocks().lead(), out);
                 // If the extra ticks change nothing, running ahead is the same as being slow in the
                 // next time step, so do not record it.
@@ -501,12 +489,14 @@ impl<P: Protocol> Node<P> {
             }
             NodeEvent::Cut(from) => {
                 node.deaf_to = *from;
+                return node;
+            }
+            NodeEvent::Stop => {
                 // A stopped node keeps its pending writes, which never become durable, because the
                 // machine's state may depend on them.
-                if node.has_stopped() {
-                    node.waiting.clear();
-                    node.timers.clear();
-                }
+                (node.has_stopped, node.deaf_to) = (true, ReplicaSet::default());
+                node.waiting.clear();
+                node.timers.clear();
                 return node;
             }
             NodeEvent::Deliver { from, .. }

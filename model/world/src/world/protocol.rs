@@ -49,16 +49,11 @@ pub trait Protocol: Explored + Ord {
 
     /// Returns the number of nodes.
     fn nodes(&self) -> u8;
-    /// Returns how many nodes are interchangeable, counted from node 0. The default is all of them.
-    /// Override it if some ids have a special role.
-    fn interchangeable(&self) -> u8 {
-        self.nodes()
-    }
     /// Returns the disjoint sets of nodes whose members are interchangeable with each other. By
-    /// default there is a single set, given by [`Protocol::interchangeable`]. Messages and
-    /// histories may mention such a set, but only as a whole.
+    /// default all nodes form one set, so override this if some ids have a special role. Messages
+    /// and histories may mention such a set, but only as a whole.
     fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
-        vec![(0..self.interchangeable()).map(ReplicaId).collect()]
+        vec![(0..self.nodes()).map(ReplicaId).collect()]
     }
     /// Returns the configuration of one node.
     fn config(&self, id: ReplicaId) -> <Self::Machine as Machine>::Config;

@@ -221,6 +221,8 @@ impl<P: Protocol> World<P> {
             Action::Pass(way) => NodeEvent::Pass(self.protocol.clocks().advance(way, node.id.0)),
             Action::Pause(_) if node.may_pause() => NodeEvent::Pause,
             Action::Cut(_, from) => NodeEvent::Cut(replicas(from)),
+            Action::Stop(_) => NodeEvent::Stop,
+            Action::RunAhead(_) => NodeEvent::RunAhead,
             Action::Deliver { .. }
             | Action::Hear { .. }
             | Action::Persist(_)
@@ -234,25 +236,11 @@ impl<P: Protocol> World<P> {
         self.node_event_at(state, action.subject()?, action)
     }
 
-    /// The released name of [`Self::node_event`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn stimulus(&self, state: &State, action: &Action) -> Option<(ReplicaId, NodeEvent<P>)> {
-        self.node_event(state, action)
-    }
-
     /// Returns the events that an action applies: one event at one node, or one at every node if
     /// time passes.
     pub fn node_events(&self, state: &State, action: &Action) -> Vec<(ReplicaId, NodeEvent<P>)> {
         let ids = action.subject().map_or(0..self.protocol.nodes(), |id| id..id + 1);
         ids.filter_map(|id| self.node_event_at(state, id, action)).collect()
-    }
-
-    /// The released name of [`Self::node_events`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn stimuli(&self, state: &State, action: &Action) -> Vec<(ReplicaId, NodeEvent<P>)> {
-        self.node_events(state, action)
     }
 
     fn node_event_at(

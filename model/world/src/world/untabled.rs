@@ -11,7 +11,7 @@ use super::{ACTION_KINDS, NOBODY, NODES_MAX, State, World};
 use crate::world::protocol::Protocol;
 use ringleader_engine::search::Found;
 use ringleader_engine::search::fingerprint::{Width, of_bytes};
-use ringleader_engine::search::packed::{put_number, take_number};
+use ringleader_engine::search::varint::{put_number, take_number};
 
 impl<P: Protocol> World<P> {
     /// Returns whether the tables cover this world.

@@ -6,7 +6,7 @@ use crate::table::CALM;
 use crate::table::Cause::{Message, Start};
 use crate::table::Deed::{Become, Halt, Panic, Send};
 use crate::verdict;
-use ringleader_engine::check::{Listed, Options, Query, Verdict};
+use ringleader_engine::check::{Listed, Options, Verdict};
 use ringleader_engine::search::RandomWalk;
 use ringleader_world::{Cluster, Context, NO_HALT, NO_PANIC, Process};
 use std::cmp::Ordering;
@@ -15,10 +15,10 @@ use std::hash::{Hash, Hasher};
 /// A rule: when node 0 is greeted, it moves to state 1 and answers.
 const ANSWERS: Row<'_> = (0, 0, Message(0), &[Become(1), Send(1, 1, false)]);
 
-fn ask(model: &dyn Listed, change: impl FnOnce(&mut Query<'_>)) -> Verdict {
-    let mut query = Query::new(None, Options::default());
-    change(&mut query);
-    model.answer(&query, &mut |_| ()).report.verdict
+fn ask(model: &dyn Listed, change: impl FnOnce(&mut Options<'_>)) -> Verdict {
+    let mut options = Options::default();
+    change(&mut options);
+    model.check(&options, &mut |_| ()).verdict
 }
 
 #[test]
@@ -62,7 +62,10 @@ fn a_depth_limit_and_an_example_apply_to_both_searches() {
     let model =
         model.reliable_network().eventually("MOVES", |_, it| it.nodes[1].machine.state == 2);
     let [shallow, deep] = [2, 9].map(|depth| ask(&model, |it| it.depth_max = Some(depth)));
-    assert!(shallow.is_cut() && matches!(deep, Verdict::Holds), "{shallow:?}, {deep:?}");
+    assert!(
+        matches!(shallow, Verdict::Cut { .. }) && matches!(deep, Verdict::Holds),
+        "{shallow:?}, {deep:?}"
+    );
     let example = ask(&model, |it| (it.property, it.is_example) = (Some("ANSWERED"), true));
     let Verdict::Violated { mut trace, .. } = example else { panic!("{example:?}") };
     assert!(trace.steps.len() == 2 && model.is_example(&trace));

@@ -1,6 +1,7 @@
 //! Tests that a lease under drifting clocks is safe if and only if its granter waits long enough.
 
 use crate::verdict;
+use ringleader_engine::check::{Listed, Options};
 use ringleader_world::{Cluster, Context, Process, WorldSpec};
 
 const SERVER: u8 = 0;
@@ -77,4 +78,16 @@ fn a_clock_that_runs_ahead_does_not_keep_time_from_passing() {
         |_, it| it.process(SERVER).until == 0,
     );
     assert_eq!(verdict(&spec, None), "holds");
+}
+
+#[test]
+fn stops_and_early_ticks_are_counted_apart() {
+    let kinds = |fastest, stops| {
+        let report = lease(1, 2, fastest, stops).check(&Options::default(), &mut |_| ());
+        let taken = report.coverage.into_iter().filter(|it| it.1 > 0).map(|it| it.0);
+        taken.filter(|it| ["cut", "stop", "early tick"].contains(it)).collect::<Vec<_>>()
+    };
+    assert_eq!(kinds(2, 1), ["stop", "early tick"]);
+    assert_eq!(kinds(1, 1), ["stop"]);
+    assert_eq!(kinds(2, 0), ["early tick"]);
 }

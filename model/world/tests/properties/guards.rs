@@ -9,9 +9,8 @@ use crate::table::{CALM, OPTIONAL, Table};
 use crate::verdict;
 use ringleader_engine::check::{Listed, Options, Verdict};
 use ringleader_world::check::liveness::Goal;
-use ringleader_world::check::safety;
 use ringleader_world::clock::Clocks;
-use ringleader_world::{Bounds, World, WorldSpec};
+use ringleader_world::{Bounds, WorldSpec};
 
 pub(crate) type Row<'a> = (u8, u8, Cause, &'a [Deed]);
 
@@ -59,9 +58,8 @@ fn a_halt_or_a_broken_contract_is_a_violation() {
     assert_eq!(found(&[GREETS, (0, 0, Message(0), &[Halt])]), "NO-HALT in 1");
     assert_eq!(found(&[GREETS, (0, 0, Message(0), &[SendTo(2)])]), "NO-HALT in 1");
     assert_eq!(found(&[GREETS, (0, 0, Message(0), &[Halt, Become(9)])]), "GOOD in 1");
-    let make = || World::new(table(&[GREETS, (0, 0, Message(0), &[Halt])]), CALM);
-    let Verdict::Violated { trace, .. } =
-        safety::check("", &make, &OPTIONAL, Options::default(), &mut |_| ()).verdict
+    let halting = spec(table(&[GREETS, (0, 0, Message(0), &[Halt])]), CALM);
+    let Verdict::Violated { trace, .. } = halting.check(&Options::default(), &mut |_| ()).verdict
     else {
         panic!("the halt went unnoticed")
     };
@@ -145,13 +143,7 @@ fn a_check_without_a_property_is_undecided() {
         verdict(&spec(moves(), CALM), Some("GOD")).contains("no property \"GOD\"; it has GOOD")
     );
     assert_eq!(verdict(&bare(moves(), CALM), None), "undecided: the model has no property");
-    let report = safety::check(
-        "",
-        &|| World::new(moves(), CALM),
-        &OPTIONAL,
-        Options::default(),
-        &mut |_| (),
-    );
+    let report = bare(moves(), CALM).check(&Options::default(), &mut |_| ());
     assert_eq!(report.verdict.why_undecided(), Some("the model has no property"));
 }
 
@@ -160,7 +152,7 @@ fn a_search_for_traps_needs_a_state_to_judge_and_notices_halts() {
     let found = |deeds: &[Deed], goal| {
         let spec = bare(table(&[(0, 0, Start, &[Deed::Arm]), (0, 0, Cause::Timer, deeds)]), CALM)
             .only_traps(goal);
-        spec.check(None, Options::default(), &mut |_| ()).verdict
+        spec.check(&Options::default(), &mut |_| ()).verdict
     };
     let moved = || Goal::<Table> {
         name: "MOVES",

@@ -17,7 +17,7 @@ use ringleader_engine::check::{Listed, Options, Verdict};
 
 /// Checks a model on one thread, and returns the verdict as text.
 fn verdict(model: &dyn Listed, property: Option<&str>) -> String {
-    let report = model.check(property, Options { threads: 1, ..Options::default() }, &mut |_| ());
+    let report = model.check(&Options { property, threads: 1, ..Options::default() }, &mut |_| ());
     match report.verdict {
         Verdict::Holds => "holds".to_owned(),
         Verdict::Violated { property, trace } => {
@@ -25,7 +25,9 @@ fn verdict(model: &dyn Listed, property: Option<&str>) -> String {
             format!("{property} in {}", trace.steps.len())
         }
         Verdict::Vacuous { missing } => format!("missing {}", missing.join(", ")),
-        Verdict::Unusable { why } => why,
-        Verdict::Incomplete { .. } => unreachable!("the search has no limit"),
+        Verdict::Undecided { why } => format!("undecided: {why}"),
+        Verdict::Incomplete { .. } | Verdict::Cut { .. } | Verdict::Unusable { .. } => {
+            unreachable!("the search has no limit")
+        }
     }
 }

@@ -193,7 +193,7 @@ fn verdicts_counts_and_lengths_are_those_of_a_naive_explorer() {
             Ok(states) => {
                 assert_eq!(found, "holds", "{about}");
                 let count = |symmetry| {
-                    spec.check(None, Options { symmetry, ..Options::default() }, &mut |_| ()).states
+                    spec.check(&Options { symmetry, ..Options::default() }, &mut |_| ()).states
                 };
                 assert_eq!(count(false), states, "{about}");
                 holding += usize::from(states > 5);
@@ -350,15 +350,13 @@ fn each_pair_of_options_and_reductions_reaches_what_the_naive_explorer_does() {
             recorder.lock().unwrap().insert(show(it));
             true
         });
-        let verdict = recording.check(None, options.clone(), &mut |_| ()).verdict;
+        let verdict = recording.check(&options, &mut |_| ()).verdict;
         assert!(matches!(verdict, Verdict::Holds), "{verdict:?}, {about}");
         assert_eq!(*seen.lock().unwrap(), expected, "{about}");
         // A counterexample that leads to a reachable state must also replay without the reductions.
         let bad = expected.iter().nth(random.below(expected.len())).unwrap().clone();
-        let verdict = spec
-            .always("GOOD", move |_, it| show(it) != bad)
-            .check(None, options, &mut |_| ())
-            .verdict;
+        let verdict =
+            spec.always("GOOD", move |_, it| show(it) != bad).check(&options, &mut |_| ()).verdict;
         assert!(matches!(verdict, Verdict::Violated { .. }), "{verdict:?}, {about}");
         let on = || {
             SWITCHES.into_iter().zip(drawn).filter(|it| it.1 && expected.len() > 2).map(|it| it.0)

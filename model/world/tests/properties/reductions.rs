@@ -3,7 +3,7 @@
 
 use crate::naive::calm_table;
 use crate::table::{CALM, Cause, Deed, OPTIONAL, Rules, Table};
-use ringleader_engine::check::{Answer, Engine, Listed, Options, Query, Verdict};
+use ringleader_engine::check::{Engine, Listed, Options, Report, Verdict};
 use ringleader_engine::search::Checkpoint;
 use ringleader_engine::search::random::Random;
 use ringleader_world::Reduction::{self, DoomedNode, EagerSends};
@@ -20,10 +20,9 @@ type Shown = Vec<(u8, u8)>;
 
 const SLOW: Bounds = Bounds { crashes: 1, fsync: Fsync::OwnStep { pending_max: 2 }, ..CALM };
 
-fn ask(spec: &WorldSpec<Table>, reductions: &[Reduction], engine: Engine) -> Answer {
-    let mut query = Query::new(None, Options { threads: 1, engine, ..Options::default() });
-    query.added_reductions = reductions.to_vec();
-    spec.answer(&query, &mut |_| ())
+fn ask(spec: &WorldSpec<Table>, reductions: &[Reduction], engine: Engine) -> Report {
+    let added_reductions = reductions.to_vec();
+    spec.check(&Options { threads: 1, engine, added_reductions, ..Options::default() }, &mut |_| ())
 }
 
 /// Returns the machines' states twice: first without their disks, and then with their disks if at
@@ -57,7 +56,7 @@ fn reached(
         recorder.lock().unwrap().extend(show(it, writers));
         true
     });
-    let report = ask(&recording, reductions, engine).report;
+    let report = ask(&recording, reductions, engine);
     assert!(matches!(report.verdict, Verdict::Holds), "{:?}", report.verdict);
     let seen = seen.lock().unwrap().clone();
     (seen, [report.states, report.transitions])
@@ -81,9 +80,8 @@ fn random_machines_reach_the_same_nodes_and_have_counterexamples_of_the_same_len
         };
         let about = format!("case {case}, {bounds:?}: {table:?}");
         let spec = WorldSpec::new("random", "", table, bounds).unreachable(&OPTIONAL);
-        let mut probe = Query::new(None, Options { threads: 1, ..Options::default() });
-        probe.depth_max = Some(9);
-        if spec.answer(&probe, &mut |_| ()).report.states > 1_500 {
+        let probe = Options { threads: 1, depth_max: Some(9), ..Options::default() };
+        if spec.check(&probe, &mut |_| ()).states > 1_500 {
             continue;
         }
         let (whole, [many, _]) = reached(&spec, &[], Engine::Own);
@@ -91,8 +89,7 @@ fn random_machines_reach_the_same_nodes_and_have_counterexamples_of_the_same_len
         let writers = writers_max(&spec);
         let failing = spec.clone().always("GOOD", move |_, it| !show(it, writers).contains(&bad));
         let length = |reductions| {
-            let Verdict::Violated { trace, .. } =
-                ask(&failing, reductions, Engine::Own).report.verdict
+            let Verdict::Violated { trace, .. } = ask(&failing, reductions, Engine::Own).verdict
             else {
                 panic!("{reductions:?} finds no violation, {about}")
             };
@@ -134,58 +131,54 @@ fn both_write(it: &Snapshot<'_, Table>) -> bool {
     it.nodes.iter().all(|it| !it.pending.is_empty())
 }
 
-fn has_note(answer: &Answer, beginning: &str) -> bool {
-    answer.notes.iter().any(|it| it.starts_with(beginning))
+fn has_note(report: &Report, beginning: &str) -> bool {
+    report.notes.iter().any(|it| it.starts_with(beginning))
 }
 
 #[test]
 fn a_property_that_sees_the_network_turns_eager_sends_off() {
     let spec = timed([&[Deed::Arm, Deed::Send(1, 0, false)], &[Deed::Become(1)]], CALM)
         .always("HEARD-FIRST", |_, it| !it.silent || it.nodes[1].machine.state == 0);
-    let answer = ask(&spec, &[EagerSends], Engine::Own);
-    assert!(matches!(answer.report.verdict, Verdict::Violated { .. }), "{answer:?}");
-    assert!(has_note(&answer, "eager-sends is off: a property depends on"), "{answer:?}");
+    let report = ask(&spec, &[EagerSends], Engine::Own);
+    assert!(matches!(report.verdict, Verdict::Violated { .. }), "{report:?}");
+    assert!(has_note(&report, "eager-sends is off: a property depends on"), "{report:?}");
 }
 
 #[test]
 fn a_property_that_needs_two_slow_disks_turns_the_doomed_node_off() {
-    let answer = ask(
+    let report = ask(
         &timed(WRITES, SLOW).always("ONE", |_, it| !both_write(it)),
         &[DoomedNode],
         Engine::Own,
     );
-    assert!(matches!(answer.report.verdict, Verdict::Violated { .. }), "{answer:?}");
-    assert!(has_note(&answer, "doomed-node is off: a random run"), "{answer:?}");
-    let answer = ask(
+    assert!(matches!(report.verdict, Verdict::Violated { .. }), "{report:?}");
+    assert!(has_note(&report, "doomed-node is off: a random run"), "{report:?}");
+    let report = ask(
         &timed(WRITES, SLOW).sometimes("both", |_, it| both_write(it)),
         &[DoomedNode],
         Engine::Own,
     );
-    assert!(matches!(answer.report.verdict, Verdict::Holds), "{answer:?}");
-    assert!(has_note(&answer, "doomed-node is off: something never happened"), "{answer:?}");
+    assert!(matches!(report.verdict, Verdict::Holds), "{report:?}");
+    assert!(has_note(&report, "doomed-node is off: something never happened"), "{report:?}");
 }
 
 #[test]
 fn the_properties_of_runs_are_searched_in_the_whole_world() {
     let spec = timed(WRITES, SLOW).always_step("ONE", |_, _, after| !both_write(after));
-    let answer = ask(&spec, &[DoomedNode], Engine::Own);
-    assert!(
-        matches!(answer.report.verdict, Verdict::Violated { property: "ONE", .. }),
-        "{answer:?}"
-    );
-    assert!(has_note(&answer, "doomed-node is off: only for the properties of runs"), "{answer:?}");
+    let report = ask(&spec, &[DoomedNode], Engine::Own);
+    assert!(matches!(report.verdict, Verdict::Violated { property: "ONE", .. }), "{report:?}");
+    assert!(has_note(&report, "doomed-node is off: only for the properties of runs"), "{report:?}");
 }
 
 #[test]
-fn a_query_turns_off_what_a_model_asks_for() {
+fn an_option_turns_off_what_a_model_asks_for() {
     let whole = timed(WRITES, SLOW).always("ANY", |_, _| true);
     let reduced = whole.clone().reduce(DoomedNode);
-    let mut without = Query::new(None, Options::default());
-    without.removed_reductions = vec![DoomedNode];
+    let without = Options { removed_reductions: vec![DoomedNode], ..Options::default() };
     let [many, few] = [&whole, &reduced].map(|it| ask(it, &[], Engine::Own));
-    assert!(few.report.states < many.report.states);
+    assert!(few.states < many.states);
     assert!(many.notes.is_empty() && has_note(&few, "doomed-node: assumes"), "{many:?}, {few:?}");
-    assert_eq!(reduced.answer(&without, &mut |_| ()).report.states, many.report.states);
+    assert_eq!(reduced.check(&without, &mut |_| ()).states, many.states);
 }
 
 #[test]
@@ -196,18 +189,17 @@ fn a_search_that_is_repeated_without_a_reduction_is_saved_and_resumed() {
     let checkpoint = Some(Checkpoint { path, identity: String::new(), every });
     let options =
         Options { threads: 1, time_limit: Some(Duration::ZERO), checkpoint, ..Options::default() };
-    let mut query = Query::new(None, options);
-    query.added_reductions = vec![DoomedNode];
-    let mut runs = (0..100).map(|_| spec.answer(&query, &mut |_| ()));
-    let last = runs.find(|it| !matches!(it.report.verdict, Verdict::Incomplete { .. })).unwrap();
-    assert!(matches!(last.report.verdict, Verdict::Holds), "{last:?}");
+    let options = Options { added_reductions: vec![DoomedNode], ..options };
+    let mut runs = (0..100).map(|_| spec.check(&options, &mut |_| ()));
+    let last = runs.find(|it| !matches!(it.verdict, Verdict::Incomplete { .. })).unwrap();
+    assert!(matches!(last.verdict, Verdict::Holds), "{last:?}");
     assert!(has_note(&last, "doomed-node is off: the saved search"), "{last:?}");
-    assert_eq!(last.report.states, whole.report.states);
+    assert_eq!(last.states, whole.states);
 }
 
 #[test]
 fn a_pass_names_the_nodes_that_symmetry_has_merged() {
     let spec = timed(WRITES, Bounds { symmetry: true, ..SLOW }).always("ANY", |_, _| true);
-    let answer = ask(&spec, &[], Engine::Own);
-    assert_eq!(answer.notes, ["symmetry: assumes that nothing tells apart the nodes 0, 1"]);
+    let report = ask(&spec, &[], Engine::Own);
+    assert_eq!(report.notes, ["symmetry: assumes that nothing tells apart the nodes 0, 1"]);
 }

@@ -135,7 +135,7 @@ fn a_cluster_refines_a_latch_only_if_it_saves() {
 fn threads_checkpoints_wide_fingerprints_and_symmetry_leave_the_verdict() {
     let cluster = Cluster::new(4, Rules { repeats: true, ..Rules::default() }).crashes(1);
     let run = |spec: &WorldSpec<_>, options| {
-        let report = spec.check(None, options, &mut |_| ());
+        let report = spec.check(&options, &mut |_| ());
         matches!(report.verdict, Verdict::Holds).then_some((report.states, report.transitions))
     };
     let (spec, plain) = (heard(cluster.clone()), Options { threads: 1, ..Options::default() });
@@ -151,7 +151,8 @@ fn threads_checkpoints_wide_fingerprints_and_symmetry_leave_the_verdict() {
         checkpoint,
         ..plain
     };
-    let resume = || spec.check(Some("HEARD"), options.clone(), &mut |_| ());
+    let resume =
+        || spec.check(&Options { property: Some("HEARD"), ..options.clone() }, &mut |_| ());
     let (stops, last) = (0..100)
         .map(|it| (it, resume()))
         .find(|it| !matches!(it.1.verdict, Verdict::Incomplete { .. }))
@@ -161,6 +162,9 @@ fn threads_checkpoints_wide_fingerprints_and_symmetry_leave_the_verdict() {
         "{stops} stops: {:?}",
         last.verdict
     );
-    assert_eq!(last.states, spec.check(Some("HEARD"), Options::default(), &mut |_| ()).states);
+    assert_eq!(
+        last.states,
+        spec.check(&Options { property: Some("HEARD"), ..Options::default() }, &mut |_| ()).states
+    );
     assert_eq!(run(&spec, Options { time_limit: None, ..options }), Some(whole));
 }

@@ -122,7 +122,7 @@ fn only_kinds_of_steps_get_the_advice_to_excuse_them() {
 fn a_cluster_without_clocks_is_a_wrong_setup() {
     let spec =
         Cluster::<Alarm>::new(1, (Rule::AtLeast, 1)).spec("alarm", "").always("ANY", |_, _| true);
-    let found = spec.check(None, Options::default(), &mut |_| ()).verdict;
+    let found = spec.check(&Options::default(), &mut |_| ()).verdict;
     let Verdict::Violated { trace, .. } = found else { panic!("{found:?}") };
     let notes = &trace.steps[0].notes;
     assert!(notes[0].contains(WRONG_SETUP) && notes[1].contains("timeouts.rs"), "{notes:?}");
@@ -132,7 +132,7 @@ fn a_cluster_without_clocks_is_a_wrong_setup() {
 fn a_panic_in_the_choice_of_fair_requests_replays() {
     let spec = alarm(Rule::AtLeast, 1).fair_requests(|_, ()| panic!("unfair"));
     let spec = spec.eventually("RINGS", |_, it| it.process(0).has_rung);
-    let found = spec.check(None, Options::default(), &mut |_| ()).verdict;
+    let found = spec.check(&Options::default(), &mut |_| ()).verdict;
     let Verdict::Violated { property, trace } = found else { panic!("{found:?}") };
     assert_eq!(spec.replay(&trace).unwrap().violated, [property]);
 }

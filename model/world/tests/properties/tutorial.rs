@@ -19,7 +19,7 @@ fn the_tutorial_shows_the_code_that_runs() {
 fn two_versions_fail_as_shown_and_the_third_holds() {
     for (ignores_old_grants, retries) in [(false, false), (true, false), (true, true)] {
         let model = lock("lock", Rules { ignores_old_grants, retries });
-        let report = model.check(None, Options { threads: 1, ..Options::default() }, &mut |_| ());
+        let report = model.check(&Options { threads: 1, ..Options::default() }, &mut |_| ());
         assert_eq!(matches!(report.verdict, Verdict::Holds), retries);
         let shown = if let Verdict::Violated { trace, .. } = report.verdict {
             diagram::counterexample(&trace, &model.initial_state(&trace))

@@ -8,7 +8,7 @@ use ringleader_database_models::admission::failover::{
     Action, LEASE_LIMIT, Limits, POSITION, RATE, Servers, State,
 };
 use ringleader_database_models::admission::{Excess, at};
-use ringleader_database_models::generate::{Implementation, same};
+use ringleader_engine::generate::{Implementation, same};
 use ringleader_protocols::admission::fleet::position_of;
 use ringleader_protocols::admission::server::Server;
 use std::rc::Rc;

@@ -7,7 +7,7 @@ use crate::{Admission, decode, encode};
 use ringleader_cluster::peer_service::PeerService;
 use ringleader_database_models::admission::isolation::{Action, NODE_CAPACITY, Node, State};
 use ringleader_database_models::admission::{Excess, at};
-use ringleader_database_models::generate::{Implementation, same};
+use ringleader_engine::generate::{Implementation, same};
 use ringleader_protocols::admission::Grant;
 use ringleader_protocols::admission::node::NodeBudget;
 use ringleader_protocols::host::GroupId;

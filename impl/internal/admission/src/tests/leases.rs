@@ -6,7 +6,7 @@ use crate::{Admission, encode};
 use bytes::Bytes;
 use ringleader_database_models::admission::at;
 use ringleader_database_models::admission::leases::{Action, LEASE_LIMIT, Routers, State};
-use ringleader_database_models::generate::{Implementation, same};
+use ringleader_engine::generate::{Implementation, same};
 use std::rc::Rc;
 use std::time::Duration;
 

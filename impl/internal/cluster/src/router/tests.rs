@@ -13,7 +13,7 @@
 
 use super::{Key, Router, Target};
 use ringleader_api::ErrorKind;
-use ringleader_database_models::Spec;
+use ringleader_engine::Spec;
 use ringleader_group_state::CommandAnswer;
 use ringleader_item::{
     BillingMode, Item, KeyAttribute, KeyKind, KeySchema, PackedItem, Put, TableDefinition,

@@ -17,7 +17,7 @@ use crate::engine::Forking;
 use crate::group::{Request, Version};
 use crate::program::Program;
 use crate::schema::{self, HOME, NOW_UNIX_MS, NUMBER, create, detach, ids, key, split, token};
-use ringleader_database_models::Spec;
+use ringleader_engine::Spec;
 use ringleader_item::{
     ChangeRecord, Delete, Get, GlobalIndex, IndexName, IndexProjection, IndexUpdate, KeyCondition,
     KeyTest, PackedItem, Put, Query, RETENTION_MS, ReturnCapacity, ReturnMetrics, Select, Stream,

@@ -17,7 +17,7 @@ use crate::group::{Reply, Request};
 use crate::program::{Outcome, Program};
 use crate::router::{Error, Map};
 use crate::schema::{self, NUMBER, create, delete, detach, key, split, token};
-use ringleader_database_models::Spec;
+use ringleader_engine::Spec;
 use ringleader_group_state::routed::{Ended, Failure};
 use ringleader_item::{
     Condition, ConditionCheck, Delete, Get, Path, Predicate, Rejection, ReturnCapacity,

@@ -4,15 +4,15 @@
 
 mod others;
 
-use ringleader_checker::group::GroupProtocol;
-use ringleader_checker::node::Call;
-use ringleader_checker::protocol::Protocol;
-use ringleader_checker::walk::walk;
-use ringleader_checker::{catalog, ladder};
+use ringleader_catalog::protocols::group::GroupProtocol;
+use ringleader_catalog::protocols::group::catalog::{self, ladder};
 use ringleader_core::group::{Group, Message, Write};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_wire::{Command, codec, record};
+use ringleader_world::check::walk::walk;
+use ringleader_world::node::Call;
+use ringleader_world::protocol::Protocol;
 use std::collections::BTreeMap;
 
 type Model = Group<u8>;

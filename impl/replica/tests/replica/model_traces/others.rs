@@ -2,15 +2,14 @@
 //! Messages and durable states are encoded and decoded on the way.
 
 use super::{RUNS, STEPS, bytes};
-use ringleader_checker::catalog::Entry;
-use ringleader_checker::node::Call;
-use ringleader_checker::protocol::Bounded;
-use ringleader_checker::quorum_catalog;
-use ringleader_checker::walk::walk;
+use ringleader_catalog::protocols::{Entry, quorum};
 use ringleader_core::ids::Tick;
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_protocols::leaderless::quorum::{self, Quorum};
 use ringleader_wire::{Command, codec};
+use ringleader_world::check::walk::walk;
+use ringleader_world::node::Call;
+use ringleader_world::protocol::Bounded;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -86,7 +85,7 @@ where
 #[test]
 fn the_register_with_n_copies() {
     use quorum::Request::{Read, Write};
-    let all = [quorum_catalog::quick(), quorum_catalog::standard(), quorum_catalog::refuted()];
+    let all = [quorum::catalog::quick(), quorum::catalog::standard(), quorum::catalog::refuted()];
     for entry in all.iter().flatten() {
         again::<_, Quorum<Value>>(entry, |request| match request {
             Write { value, w, order } => Write { value: value.into(), w, order },

@@ -2,9 +2,8 @@
 
 use super::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use crate::models;
-use crate::mutant::{
-    Check, Mutant, SwitchedBuild, Test, all, record_seed, recorded_seed, seed_filters,
-    server_seeds, workspace_root,
+use crate::mutation::{
+    Check, Mutant, ServerSeeds, SwitchedBuild, Test, all, record_seed, workspace_root,
 };
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
@@ -131,7 +130,7 @@ impl Mutants {
         let mut mutants = select(&all, &self.names)?;
         for mutant in &mut mutants {
             if self.by == Some(By::Simulator)
-                && let Some(seeds) = server_seeds(&root, &mutant.name)?
+                && let Some(ServerSeeds { count: seeds, .. }) = mutant.server
             {
                 (mutant.check, mutant.also_in) = (Check::Simulator { seeds }, Vec::new());
             }
@@ -254,9 +253,10 @@ impl Mutants {
         seeds: u64,
     ) -> Result<Outcome> {
         let root = workspace_root()?;
-        let recorded = recorded_seed(&root, &mutant.name)?.filter(|_| !self.refresh_seeds);
+        let ServerSeeds { recorded, having, .. } = mutant.server.clone().unwrap_or_default();
+        let recorded = recorded.filter(|_| !self.refresh_seeds);
         let (mut outcome, mut killer) = (Outcome::Survived("the simulator".to_owned()), None);
-        let search = Seeds { range: 0..seeds, having: seed_filters(&root, &mutant.name)? };
+        let search = Seeds { range: 0..seeds, having };
         for seeds in recorded.map(Seeds::one).into_iter().chain([search]) {
             outcome = try_simulator(build, &seeds, mutant)?;
             if let Outcome::Killed(Kill { depth, .. }) = outcome {

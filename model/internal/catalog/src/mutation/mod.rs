@@ -4,18 +4,13 @@
 //! file, its replacement, and the check that must kill it: a model's property, the simulator or a
 //! test. Production sources contain no mutant code.
 //!
-//! Mutants are built in a copy of the workspace, the [`ScratchWorkspace`]. Nearly all of them share one build, in which the
-//! environment variable [`SWITCH`] selects a mutant at run time.
+//! Mutants are built in a copy of the workspace, the `ScratchWorkspace`. Nearly all of them share one build, in which the
+//! environment variable `SWITCH` selects a mutant at run time.
 
 mod schemata;
 mod scratch_workspace;
 mod switched;
 
-pub use schemata::SWITCH;
-pub use scratch_workspace::ScratchWorkspace;
-#[doc(hidden)]
-pub use scratch_workspace::ScratchWorkspace as Workshop;
-#[doc(hidden)]
 pub use switched::SwitchedBuild;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -45,13 +40,26 @@ pub struct Mutant {
     pub also_in: Vec<String>,
     /// The workload and faults that expose the mutant in a real cluster, if any.
     pub cluster: Option<InCluster>,
+    /// The seeds of `simulate server` that must kill the mutant, if it names any.
+    pub(crate) server: Option<ServerSeeds>,
+}
+
+/// Where `simulate server` looks for a seed that kills a mutant.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ServerSeeds {
+    /// The maximum number of seeds to try.
+    pub(crate) count: u64,
+    /// The seed that killed the mutant when the seeds were last refreshed.
+    pub(crate) recorded: Option<u64>,
+    /// The strings that the settings and faults of a seed must all contain.
+    pub(crate) having: Vec<String>,
 }
 
 /// The workload and faults that `verify --mutant` applies to a cluster to expose a mutant in the
 /// client history. The fault harness reads the same TOML table, including its additional key
 /// `partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct InCluster {
+pub(crate) struct InCluster {
     /// The name of the client workload, as `jepsen list` prints it.
     pub workload: String,
     /// The faults to inject in turn, in the syntax of `jepsen run --faults`.
@@ -140,15 +148,14 @@ struct Written {
 }
 
 impl Written {
-    fn has_no_other_check(&self) -> bool {
-        self.model.is_none() && self.test.is_none()
-    }
-
     fn into_mutant(self, name: String) -> Result<Mutant> {
         ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
         ensure!(self.seed.is_none() || self.server.is_some(), "seed needs server");
         ensure!(self.having.is_empty() || self.server.is_some(), "having needs server");
-        let simulator = self.server.filter(|_| self.has_no_other_check());
+        let is_only_check = self.model.is_none() && self.test.is_none();
+        let (recorded, having) = (self.seed, self.having);
+        let server = self.server.map(|count| ServerSeeds { count, recorded, having });
+        let simulator = self.server.filter(|_| is_only_check);
         let check = match (self.model, self.property, simulator, self.test) {
             (Some(model), Some(property), None, None) => Check::Model { model, property },
             (None, None, Some(seeds), None) => Check::Simulator { seeds },
@@ -156,7 +163,7 @@ impl Written {
             _ => bail!("it must name a model and a property, or the simulator's seeds, or a test"),
         };
         let Self { rule, source, file, find, replace, also_in, cluster, .. } = self;
-        Ok(Mutant { name, rule, source, file, find, replace, check, also_in, cluster })
+        Ok(Mutant { name, rule, source, file, find, replace, check, also_in, cluster, server })
     }
 }
 
@@ -185,50 +192,14 @@ pub fn all(root: &Path) -> Result<Vec<Mutant>> {
     Ok(mutants)
 }
 
-/// Returns the maximum number of seeds of `simulate server` needed to kill a mutant.
-///
-/// # Errors
-///
-/// If the mutant's file cannot be read.
-#[doc(hidden)]
-pub fn server_seeds(root: &Path, name: &str) -> Result<Option<u64>> {
-    let written: Written = toml::from_str(&std::fs::read_to_string(path_of(root, name))?)?;
-    Ok(written.server)
-}
-
-fn path_of(root: &Path, name: &str) -> PathBuf {
-    root.join("model").join("mutants").join(format!("{name}.toml"))
-}
-
-/// Returns the seed of `simulate server` that a mutant's file names.
-///
-/// # Errors
-///
-/// If the mutant's file cannot be read.
-#[doc(hidden)]
-pub fn recorded_seed(root: &Path, name: &str) -> Result<Option<u64>> {
-    Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.seed)
-}
-
-/// Returns the strings with which a mutant's file filters the seeds of `simulate server`.
-///
-/// # Errors
-///
-/// If the mutant's file cannot be read.
-#[doc(hidden)]
-pub fn seed_filters(root: &Path, name: &str) -> Result<Vec<String>> {
-    Ok(toml::from_str::<Written>(&std::fs::read_to_string(path_of(root, name))?)?.having)
-}
-
 /// Records a seed of `simulate server` in a mutant's file. If `seed` is `None`, removes the
 /// recorded seed.
 ///
 /// # Errors
 ///
 /// If the mutant's file cannot be read or written.
-#[doc(hidden)]
-pub fn record_seed(root: &Path, name: &str, seed: Option<u64>) -> Result<()> {
-    let path = path_of(root, name);
+pub(crate) fn record_seed(root: &Path, name: &str, seed: Option<u64>) -> Result<()> {
+    let path = root.join("model").join("mutants").join(format!("{name}.toml"));
     let text = with_seed(&std::fs::read_to_string(&path)?, seed);
     std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
 }
@@ -325,6 +296,7 @@ mod tests {
             check: Check::Simulator { seeds: 1 },
             also_in: Vec::new(),
             cluster: None,
+            server: None,
         };
         assert_eq!(mutant.apply("axb").unwrap(), "ayb");
         let error = mutant.apply("xx").unwrap_err().to_string();

@@ -8,7 +8,7 @@ use super::Mutant;
 use std::ops::Range;
 
 /// The environment variable that selects a mutant. Without the variable, no mutant is active.
-pub const SWITCH: &str = "RINGLEADER_MUTANT";
+pub(crate) const SWITCH: &str = "RINGLEADER_MUTANT";
 
 /// The source of the module that reads [`SWITCH`]. The module links the standard library even into
 /// a `no_std` crate.
@@ -206,6 +206,7 @@ impl Group {
             check: Check::Simulator { seeds: 1 },
             also_in: Vec::new(),
             cluster: None,
+            server: None,
         }
     }
 

@@ -16,7 +16,7 @@ use std::process::{Command, Stdio};
 use toml::{Table, Value};
 
 /// A scratch copy of the workspace, in which mutants are built.
-pub struct ScratchWorkspace {
+pub(crate) struct ScratchWorkspace {
     root: PathBuf,
     /// The checkout's target directory.
     checkout_target: PathBuf,
@@ -88,7 +88,7 @@ impl ScratchWorkspace {
     /// # Errors
     ///
     /// If the mutant does not apply, or a file cannot be read or written.
-    pub fn plant(&self, mutant: &Mutant) -> Result<()> {
+    pub(crate) fn plant(&self, mutant: &Mutant) -> Result<()> {
         self.write(self.patch(mutant)?)
     }
 
@@ -99,7 +99,7 @@ impl ScratchWorkspace {
     /// # Errors
     ///
     /// If a mutant does not apply, or a file cannot be read or written.
-    pub fn plant_together(&self, mutants: &[Mutant]) -> Result<BTreeSet<usize>> {
+    pub(crate) fn plant_together(&self, mutants: &[Mutant]) -> Result<BTreeSet<usize>> {
         for mutant in mutants {
             self.patch(mutant)?;
         }

@@ -80,7 +80,7 @@ impl SwitchedBuild {
 
     /// Returns whether a mutant runs from the common build.
     #[must_use]
-    pub fn is_switched(&self, mutant: &Mutant) -> bool {
+    pub(crate) fn is_switched(&self, mutant: &Mutant) -> bool {
         self.switched.contains(&mutant.name)
     }
 
@@ -108,7 +108,7 @@ impl SwitchedBuild {
     /// # Errors
     ///
     /// If the mutant does not apply, the program does not build, or a file cannot be written.
-    pub fn keep_program(&mut self, name: &str, mutant: &Mutant) -> Result<PathBuf> {
+    pub(crate) fn keep_program(&mut self, name: &str, mutant: &Mutant) -> Result<PathBuf> {
         let program = PathBuf::from(self.program(name, Some(mutant))?.get_program());
         let directory = self.scratch_workspace.directory.join("programs").join(&mutant.name);
         let kept = keep(&program, &directory, &mutant.name);
@@ -292,6 +292,7 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
             check: Check::Simulator { seeds: 1 },
             also_in: Vec::new(),
             cluster: None,
+            server: None,
         }
     }
 

@@ -1,15 +1,12 @@
 //! A row of Ringleader's catalogs: one model, with its protocol, its bounds and its expected result.
 
 use super::group::GroupProtocol;
-use crate::check::liveness::Goal;
-use crate::check::safety::{Options, Progress, Report};
-use crate::world::node::Fsync;
-use crate::world::protocol::{Bounded, Protocol, Snapshot};
-use crate::world::{ACTION_KINDS, Bounds, World};
 use ringleader_database_models::pins;
-use ringleader_engine::check::Listed;
 use ringleader_engine::{Adjustable, Parameters};
-use ringleader_world::{Reduction, WorldSpec};
+use ringleader_world::check::liveness::Goal;
+use ringleader_world::node::Fsync;
+use ringleader_world::protocol::{Bounded, Protocol, Snapshot};
+use ringleader_world::{ACTION_KINDS, Bounds, Reduction, World, WorldSpec};
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
 pub struct Entry<P: Protocol = GroupProtocol> {
@@ -18,24 +15,18 @@ pub struct Entry<P: Protocol = GroupProtocol> {
     /// The question that the model answers.
     pub question: &'static str,
     /// The protocol, with its own bounds.
-    #[doc(hidden)]
     pub protocol: P,
     /// The bounds of the world around the protocol.
-    #[doc(hidden)]
     pub bounds: Bounds,
     /// The marks, actions and `sometimes` properties that this model cannot reach. A comment at
     /// each catalog entry gives the reason.
-    #[doc(hidden)]
     pub unreachable: &'static [&'static str],
     /// The goal that must remain reachable from every state, if this model searches for traps.
-    #[doc(hidden)]
     pub goal: Option<Goal<P>>,
     /// The situation that the model exists to check, unless the protocol's own coverage conditions
     /// already require it. The model fails if no state shows the situation.
-    #[doc(hidden)]
     pub purpose: Option<Purpose<P>>,
     /// The reductions that are applied when the model is checked.
-    #[doc(hidden)]
     pub reductions: &'static [Reduction],
     /// The property that must fail, if the model shows what goes wrong without a rule.
     pub expected: Option<&'static str>,
@@ -77,7 +68,6 @@ impl<P: Bounded> Entry<P> {
     }
 
     /// Converts the entry into a model whose bounds the user can change on the command line.
-    #[cfg_attr(test, expect(dead_code, reason = "unit tests leave the list of all models out"))]
     pub(crate) fn adjustable(self) -> Adjustable
     where
         P: Chosen,
@@ -101,7 +91,7 @@ impl<P: Bounded> Entry<P> {
     }
 
     /// Returns the model in the form that the checker runs.
-    pub(crate) fn spec(&self) -> WorldSpec<P> {
+    pub fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
         let spec = spec.unreachable(self.unreachable).unreachable(self.protocol.ruled_out());
         let mut spec =
@@ -147,35 +137,5 @@ impl<P: Bounded> Entry<P> {
     #[must_use]
     pub fn world_with_names(&self) -> World<P> {
         World::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds })
-    }
-
-    /// Describes the model's bounds in one line, followed by its
-    /// [restrictions](Bounded::restrictions).
-    #[must_use]
-    pub fn describe_bounds(&self) -> String {
-        self.spec().describe_bounds()
-    }
-
-    /// Returns the names of the properties that must hold and be exercised.
-    #[must_use]
-    pub fn properties(&self) -> Vec<&'static str> {
-        self.spec().properties()
-    }
-
-    /// Returns the properties that the model evaluates but does not claim, because its bounds
-    /// exclude their [triggers](Bounded::triggers).
-    #[must_use]
-    pub fn disclaimed(&self) -> Vec<&'static str> {
-        self.spec().disclaimed()
-    }
-
-    /// Checks the model. If `property` is given, looks only for a violation of that property.
-    pub fn check(
-        &self,
-        property: Option<&str>,
-        options: Options,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
-        self.spec().check(property, options, progress)
     }
 }

@@ -12,9 +12,7 @@
 pub(crate) mod entry;
 pub mod group;
 pub mod quorum;
-#[cfg_attr(test, expect(dead_code, reason = "unit tests leave the list of all models out"))]
 pub(crate) mod served_split;
-#[doc(hidden)]
-pub mod wording;
+mod wording;
 
 pub use entry::Entry;

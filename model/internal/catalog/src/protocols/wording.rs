@@ -1,9 +1,9 @@
 //! Phrases that the protocols share when they describe their bounds.
 
-use crate::world::clock::Clocks;
+use ringleader_world::clock::Clocks;
 
 /// Formats a number with its noun, such as "1 term" or "2 terms".
-pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
+pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     match number.try_into().unwrap_or(u64::MAX) {
         1 => format!("1 {noun}"),
         number if noun.ends_with("sh") || noun.ends_with("ss") => format!("{number} {noun}es"),
@@ -16,14 +16,14 @@ pub fn count(number: impl TryInto<u64>, noun: &str) -> String {
 
 /// Returns the phrases whose condition is true.
 #[must_use]
-pub fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
+pub(crate) fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
     phrases.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
 }
 
 /// Describes a model's assumptions about time. A model without clocks makes none, because any timer
 /// may fire at any step.
 #[must_use]
-pub fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
+pub(crate) fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
     match clocks {
         Clocks::Off => Vec::new(),
         Clocks::Prompt => vec!["restricted network: messages and timers on time".to_owned()],

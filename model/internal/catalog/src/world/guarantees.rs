@@ -31,7 +31,7 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// All guarantees, strongest first.
-    pub const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 5] = [
         Self::Linearizable,
         Self::Regular,
         Self::ReadYourWrites,
@@ -118,20 +118,20 @@ impl Span {
 
 /// Returns the request id of a client's `index`-th operation.
 #[must_use]
-pub fn request_of(client: u8, index: u8) -> RequestId {
+pub(crate) fn request_of(client: u8, index: u8) -> RequestId {
     RequestId(u64::from(client) << 8 | u64::from(index))
 }
 
 /// Returns the client and the operation index that a request id encodes.
 #[must_use]
-pub fn client_of(request: RequestId) -> (u8, u8) {
+pub(crate) fn client_of(request: RequestId) -> (u8, u8) {
     let [.., client, index] = request.0.to_be_bytes();
     (client, index)
 }
 
 /// Returns the value that a write request writes. No two requests write the same value.
 #[must_use]
-pub fn value_of(request: RequestId) -> Value {
+pub(crate) fn value_of(request: RequestId) -> Value {
     let (client, index) = client_of(request);
     client * 16 + index + 1
 }
@@ -151,12 +151,12 @@ pub struct Seen {
 
 impl Seen {
     /// Records the invocation of a write.
-    pub fn write_invoked(&mut self, request: RequestId) {
+    pub(crate) fn write_invoked(&mut self, request: RequestId) {
         self.invoke(request, Access::Write(value_of(request)));
     }
 
     /// Records the invocation of a read.
-    pub fn read_invoked(&mut self, request: RequestId) {
+    pub(crate) fn read_invoked(&mut self, request: RequestId) {
         self.invoke(request, Access::Read(None));
     }
 
@@ -172,7 +172,7 @@ impl Seen {
     }
 
     /// Records the response to a write.
-    pub fn write_returned(&mut self, request: RequestId) {
+    pub(crate) fn write_returned(&mut self, request: RequestId) {
         let block = self.answer_block();
         if let Some(span) = self.span(request) {
             span.returned = Some(block);
@@ -181,7 +181,7 @@ impl Seen {
 
     /// Records that a read returned this value, and checks the guarantees again. No other event can
     /// violate a guarantee.
-    pub fn read_returned(&mut self, request: RequestId, value: Option<Value>) {
+    pub(crate) fn read_returned(&mut self, request: RequestId, value: Option<Value>) {
         let block = self.answer_block();
         if let Some(span) = self.span(request) {
             span.returned = Some(block);
@@ -214,14 +214,14 @@ impl Seen {
 
     /// Returns the number of operations that a client has invoked.
     #[must_use]
-    pub fn next_index(&self, client: u8) -> u8 {
+    pub(crate) fn next_index(&self, client: u8) -> u8 {
         let own = self.spans.iter().filter(|it| it.client == client);
         own.map(|it| it.index + 1).max().unwrap_or(0)
     }
 
     /// Returns whether a client is waiting for a response.
     #[must_use]
-    pub fn is_waiting(&self, client: u8) -> bool {
+    pub(crate) fn is_waiting(&self, client: u8) -> bool {
         let mut own = self.spans.iter().filter(|it| it.client == client);
         own.any(|it| it.returned.is_none() && !it.ended)
     }
@@ -246,14 +246,14 @@ impl Seen {
 
     /// Returns whether some read overlapped a write.
     #[must_use]
-    pub fn has_overlap(&self) -> bool {
+    pub(crate) fn has_overlap(&self) -> bool {
         let mut reads = self.spans.iter().copied().filter(|it| it.is_answered_read());
         reads.any(|read| self.writes().any(|it| !it.precedes(read) && !read.precedes(it)))
     }
 
     /// Returns whether some read returned a value.
     #[must_use]
-    pub fn read_something(&self) -> bool {
+    pub(crate) fn read_something(&self) -> bool {
         self.spans.iter().any(|it| it.is_answered_read() && it.value().is_some())
     }
 
@@ -265,7 +265,7 @@ impl Seen {
 
     /// Returns whether the history has ever violated a guarantee.
     #[must_use]
-    pub fn is_broken(&self, guarantee: Guarantee) -> bool {
+    pub(crate) fn is_broken(&self, guarantee: Guarantee) -> bool {
         self.broken & guarantee.bit() != 0
     }
 

@@ -13,7 +13,7 @@ pub type Value = u8;
 
 /// The invocation of an operation, or its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Moment {
+pub(crate) enum Moment {
     /// A client asked to write.
     WriteInvoked(RequestId, Value),
     /// The write was answered.
@@ -39,14 +39,14 @@ impl History {
     /// An operation without a response may or may not have taken effect. The search has no budget,
     /// so use it only on tiny histories.
     #[must_use]
-    pub fn is_linearizable(&self) -> bool {
+    pub(crate) fn is_linearizable(&self) -> bool {
         let operations = self.operations();
         matches!(check(&operations, &Register, &Budget::unlimited()), Verdict::Legal(_))
     }
 
     /// Returns whether some read returned a value.
     #[must_use]
-    pub fn read_something(&self) -> bool {
+    pub(crate) fn read_something(&self) -> bool {
         self.0.iter().any(|moment| matches!(moment, Moment::ReadReturned(_, Some(_))))
     }
 

@@ -7,11 +7,10 @@
 //! both worlds into classes by what can be observed, and split the classes until all members of a
 //! class lead to the same classes.
 
-use ringleader_checker::catalog;
-use ringleader_checker::group::GroupProtocol;
-use ringleader_checker::node::{Fsync, Node};
-use ringleader_checker::world::{Bounds, State, World};
+use ringleader_catalog::protocols::group::{GroupProtocol, catalog};
 use ringleader_core::group::Write;
+use ringleader_world::node::{Fsync, Node};
+use ringleader_world::{Bounds, State, World};
 use stateright::Model;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;

@@ -3,7 +3,6 @@
 mod bisimulation;
 mod command_line;
 mod engine;
-mod explorer;
 mod mutants;
 mod quick;
 mod quorum;

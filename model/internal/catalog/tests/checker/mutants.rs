@@ -2,15 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
-use ringleader_checker::models;
-use ringleader_checker::mutant::{self, Check, workspace_root};
+use ringleader_catalog::models;
+use ringleader_catalog::mutation::{self, Check, workspace_root};
 use std::path::Path;
 
 /// A mutant that no longer applies to the source tests nothing.
 #[test]
 fn every_mutant_applies_to_the_sources_as_they_are() {
     let root = workspace_root().unwrap();
-    let mutants = mutant::all(&root).unwrap();
+    let mutants = mutation::all(&root).unwrap();
     assert!(mutants.len() >= 100, "only {} mutants", mutants.len());
     let models = models::all();
     for mutant in mutants {

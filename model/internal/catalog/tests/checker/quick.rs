@@ -2,16 +2,17 @@
 //! pinned numbers of states, and their reductions must lose no behavior. `model check` also runs
 //! the larger quick models.
 
-use ringleader_checker::catalog::{self, Entry};
-use ringleader_checker::group::GroupProtocol;
-use ringleader_checker::models;
-use ringleader_checker::narrate::{narrate, replay};
-use ringleader_checker::node::Fsync;
-use ringleader_checker::protocol::Protocol;
-use ringleader_checker::search::{Options, Verdict};
-use ringleader_checker::world::{Bounds, State, World};
+use ringleader_catalog::models;
+use ringleader_catalog::protocols::Entry;
+use ringleader_catalog::protocols::group::{GroupProtocol, catalog};
 use ringleader_core::ids::LogIndex;
+use ringleader_engine::check::{Listed, Options, Verdict};
+use ringleader_engine::search::random::Random;
 use ringleader_trace::Trace;
+use ringleader_world::node::Fsync;
+use ringleader_world::protocol::Protocol;
+use ringleader_world::report::{narrate, replay};
+use ringleader_world::{Bounds, State, World};
 use stateright::{Checker, Model};
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -34,7 +35,7 @@ fn small_models_hold_with_the_pinned_counts() {
     let small = catalog::quick().into_iter().filter(|entry| entry.pinned <= STATES_MAX);
     let mut tried = 0;
     for entry in small {
-        let report = entry.check(None, Options::default(), &mut |_| ());
+        let report = entry.spec().check(&Options::default(), &mut |_| ());
         tried += 1;
         if let Some(expected) = entry.expected {
             let is_expected = |property| property == expected;
@@ -133,7 +134,7 @@ fn what_is_told_can_be_replayed() {
     for seed in 1..40_u64 {
         let world = entry.world();
         let mut state = world.init_states().remove(0);
-        let mut random = seed;
+        let mut random = Random::new(seed);
         let mut path = Vec::new();
         for _ in 0..30 {
             let mut actions = Vec::new();
@@ -141,8 +142,7 @@ fn what_is_told_can_be_replayed() {
             if actions.is_empty() {
                 break; // Every term is used up, and nothing is on its way.
             }
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let choice = usize::try_from(random >> 33).unwrap() % actions.len();
+            let choice = random.below(actions.len());
             let Some(next) = world.next_state(&state, actions[choice].clone()) else { continue };
             path.push(actions[choice].clone());
             state = next;

@@ -1,11 +1,12 @@
 //! Tests of the quorum register. Its small models hold with their pinned counts, and the models
 //! that must fail do fail.
 
-use ringleader_checker::models::Listed;
-use ringleader_checker::quorum_catalog;
-use ringleader_checker::quorum_history::Guarantee;
-use ringleader_checker::quorum_table::{Cell, Clients, Explored, Mode, cells, markdown};
-use ringleader_checker::search::{Options, Verdict};
+use ringleader_catalog::protocols::quorum;
+use ringleader_catalog::protocols::quorum::table::{
+    Cell, Clients, Explored, Mode, cells, markdown,
+};
+use ringleader_catalog::world::guarantees::Guarantee;
+use ringleader_engine::check::{Listed, Options, Verdict};
 use ringleader_protocols::leaderless::quorum::Placement;
 
 fn cell(n: u8, r: u8, w: u8, clients: Clients, mode: Mode) -> Explored {
@@ -14,8 +15,8 @@ fn cell(n: u8, r: u8, w: u8, clients: Clients, mode: Mode) -> Explored {
 
 #[test]
 fn the_models_hold_with_the_pinned_counts() {
-    for entry in quorum_catalog::quick() {
-        let report = entry.check(None, Options::default(), &mut |_| ());
+    for entry in quorum::catalog::quick() {
+        let report = entry.spec().check(&Options::default(), &mut |_| ());
         assert!(matches!(report.verdict, Verdict::Holds), "{}: {:?}", entry.name, report.verdict);
         assert_eq!(report.states, entry.pinned, "{}", entry.name);
     }
@@ -23,13 +24,13 @@ fn the_models_hold_with_the_pinned_counts() {
 
 #[test]
 fn what_must_fail_fails_and_its_trace_can_be_replayed() {
-    for entry in quorum_catalog::refuted() {
-        let report = entry.check(None, Options::default(), &mut |_| ());
+    for entry in quorum::catalog::refuted() {
+        let report = entry.spec().check(&Options::default(), &mut |_| ());
         let Verdict::Violated { property, trace } = report.verdict else {
             panic!("{}: {:?}", entry.name, report.verdict);
         };
         assert_eq!(Some(property), entry.expected, "{}", entry.name);
-        let replayed = Listed::replay(&entry, &trace).unwrap();
+        let replayed = entry.spec().replay(&trace).unwrap();
         assert!(replayed.violated.contains(&property), "{}", entry.name);
     }
 }

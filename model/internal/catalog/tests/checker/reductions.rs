@@ -4,16 +4,15 @@
 //! For the plain Raft group, `bisimulation.rs` shows the stronger result that the two worlds are
 //! bisimilar.
 
-use ringleader_checker::catalog::{self, Entry};
-use ringleader_checker::engine::fingerprint::Width;
-use ringleader_checker::engine::{Explore, Found};
-use ringleader_checker::group::{GroupProtocol, Members, Timed};
-use ringleader_checker::node::Node;
-use ringleader_checker::protocol::{Bounded, Protocol};
-use ringleader_checker::world::{Bounds, World};
-use ringleader_checker::{ladder, quorum_catalog};
-use ringleader_engine::check::{Listed, Options, Query, Verdict};
-use ringleader_world::{Reduction, WorldSpec};
+use ringleader_catalog::protocols::group::catalog::{self, ladder};
+use ringleader_catalog::protocols::group::{GroupProtocol, Members, Timed};
+use ringleader_catalog::protocols::{Entry, quorum};
+use ringleader_engine::check::{Listed, Options, Verdict};
+use ringleader_engine::search::fingerprint::Width;
+use ringleader_engine::search::{Explore, Found};
+use ringleader_world::node::Node;
+use ringleader_world::protocol::{Bounded, Protocol};
+use ringleader_world::{Bounds, Reduction, World, WorldSpec};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -141,7 +140,7 @@ fn the_register_with_n_copies() {
         "quorum-gives-up",
     ];
     for name in names {
-        compare_whole(name, model(&quorum_catalog::quick(), name));
+        compare_whole(name, model(&quorum::catalog::quick(), name));
     }
 }
 
@@ -235,14 +234,13 @@ fn a_late_counterexample_replays_in_the_whole_world_and_has_no_needless_step() {
         terms != [1, 3] || it.nodes.iter().any(|it| it.machine.commit().0 < 2)
     });
     let spec = spec.reduce(Reduction::DoomedNode).reduce(Reduction::EagerSends);
-    let query = Query::new(Some("LATE"), Options::default());
-    let answer = spec.answer(&query, &mut |_| ());
+    let report = spec.check(&Options { property: Some("LATE"), ..Options::default() }, &mut |_| ());
     assert!(
-        answer.notes.iter().any(|it| it.contains("may not be a shortest")),
+        report.notes.iter().any(|it| it.contains("may not be a shortest")),
         "{:?}",
-        answer.notes
+        report.notes
     );
-    let Verdict::Violated { trace, .. } = answer.report.verdict else { panic!("{answer:?}") };
+    let Verdict::Violated { trace, .. } = report.verdict else { panic!("{report:?}") };
     assert_eq!(spec.replay(&trace).unwrap().violated, ["LATE"]);
     for at in 0..trace.steps.len() {
         let mut shorter = trace.clone();

@@ -5,12 +5,12 @@
 //! send the copy and the acknowledgment only after their write is durable. *Hasty* nodes do not
 //! wait, so a crash can lose an acknowledged value.
 
-use ringleader_checker::node::{Fsync, Node, NodeEvent, Outbox};
-use ringleader_checker::protocol::{Kind, Property, Protocol, always};
-use ringleader_checker::search::{self, Options, Report, Verdict};
-use ringleader_checker::world::{Bounds, World};
 use ringleader_core::ids::{IoNumber, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use ringleader_engine::check::{Listed, Options, Report, Verdict};
+use ringleader_world::node::{Fsync, Node, NodeEvent, Outbox};
+use ringleader_world::protocol::{Bounded, Kind, Property, Protocol, always};
+use ringleader_world::{Bounds, WorldSpec};
 
 /// One of the two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -115,6 +115,12 @@ enum Happened {
 
 const VALUE: u8 = 7;
 
+impl Bounded for Mirrors {
+    fn describe_bounds(&self) -> String {
+        "2 mirrors, 1 request".to_owned()
+    }
+}
+
 impl Protocol for Mirrors {
     type Machine = Mirror;
     type Host = ();
@@ -182,8 +188,9 @@ fn check(hasty: bool) -> Report {
 fn explore(mirrors: &Mirrors) -> Report {
     let fsync = Fsync::OwnStep { pending_max: 2 };
     let bounds = Bounds { crashes: 1, fsync, collect: true, symmetry: true };
-    let make = || World::new(mirrors.clone(), bounds);
-    search::check("mirrors", &make, &["hear", "timer"], Options::default(), &mut |_| ())
+    let spec =
+        WorldSpec::new("mirrors", "", mirrors.clone(), bounds).unreachable(&["hear", "timer"]);
+    spec.check(&Options::default(), &mut |_| ())
 }
 
 #[test]

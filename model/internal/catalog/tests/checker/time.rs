@@ -1,14 +1,14 @@
 //! Tests of worlds with clocks. Their reductions must lose no behavior, and they must reach the
 //! situations that they exist to check.
 
-use ringleader_checker::catalog::{self, Entry};
-use ringleader_checker::group::{GroupProtocol, Timed};
-use ringleader_checker::node::Node;
-use ringleader_checker::protocol::Protocol;
-use ringleader_checker::world::{Bounds, World};
+use ringleader_catalog::protocols::Entry;
+use ringleader_catalog::protocols::group::{GroupProtocol, Timed, catalog};
 use ringleader_core::group::{Drift, Lease, Timing};
 use ringleader_core::ids::Tick;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::node::Node;
+use ringleader_world::protocol::Protocol;
+use ringleader_world::{Bounds, World};
 use stateright::Model;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 

@@ -17,8 +17,8 @@ mod starvation;
 mod world;
 
 use lock::{Rules, variants};
-use ringleader_database_models::spec::Ending;
 use ringleader_engine::check::{Listed, Options, Report, Verdict};
+use ringleader_engine::spec::Ending;
 use ringleader_sim::machine::{explain, run};
 use ringleader_trace::diagram;
 use simulation::Simulation;
@@ -31,7 +31,7 @@ use std::process::{Child, Command, Stdio};
 fn check(rules: Rules) -> Report {
     // Several threads may find another counterexample of the same length.
     let options = Options { threads: 1, ..Options::default() };
-    world::model("lock", "", rules).check(None, options, &mut |_| ())
+    world::model("lock", "", rules).check(&options, &mut |_| ())
 }
 
 const GUIDE: &str = include_str!("../../../../../docs/guide/state-machines.md");

@@ -2,7 +2,7 @@
 //! that jumps back.
 
 use super::{Excess, SUBJECT, at, one_token};
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::admission::bucket::Bucket;
 use ringleader_protocols::admission::budget::{Budget, Plan, divide};
 use ringleader_protocols::admission::{Ask, Mode, SECOND};

@@ -4,7 +4,7 @@
 //! call to a server is a single step here. [`super::leases`] covers delays in those calls.
 
 use super::{Excess, SUBJECT, at};
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::admission::budget::Plan;
 use ringleader_protocols::admission::fleet::ServerSet;
 use ringleader_protocols::admission::lease::{Decision, Lease};

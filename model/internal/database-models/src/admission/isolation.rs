@@ -1,7 +1,7 @@
 //! A model of two tables on one node, both with full burst pools.
 
 use super::{Excess, SUBJECT, at, one_token};
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::admission::budget::{Budget, Plan};
 use ringleader_protocols::admission::node::NodeBudget;
 use ringleader_protocols::admission::{Cause, Mode, SECOND};

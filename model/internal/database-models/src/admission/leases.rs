@@ -2,7 +2,7 @@
 //! duplicate grants.
 
 use super::{Excess, SUBJECT, at};
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::admission::budget::{Budget, Plan};
 use ringleader_protocols::admission::lease::{Decision, Lease};
 use ringleader_protocols::admission::{Grant, Mode, SECOND};

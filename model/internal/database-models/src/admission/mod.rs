@@ -5,8 +5,8 @@ pub mod failover;
 pub mod isolation;
 pub mod leases;
 
-use crate::Spec;
 use ringleader_core::ids::Tick;
+use ringleader_engine::Spec;
 use ringleader_protocols::admission::{Ask, SECOND};
 
 const SUBJECT: &str = "admission";
@@ -44,7 +44,7 @@ impl Excess {
 
 #[cfg(test)]
 mod tests {
-    use crate::Tier;
+    use ringleader_engine::Tier;
 
     #[test]
     fn the_quick_models_of_admission_hold() {

@@ -7,7 +7,7 @@
 //! A group's contents are represented by its number of acknowledged writes. A single round
 //! represents all the rounds that a backup needs.
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::backup::deletion::{
     Stage, Step, may_begin_system_backup, may_confirm, may_unguard, next_step, takes_writes,
 };

@@ -9,7 +9,7 @@
 //! that a table is idle is always right; and there is a single cluster, in which no table name is
 //! reused.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::backup::common_time::{NAMED_MAX, Peer, SET_BACK_MAX_MS, record};
 use ringleader_protocols::backup::restore::{
     self, Kind, Note, Plan, Selection, Source, Time, Wanted,

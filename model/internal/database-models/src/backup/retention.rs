@@ -5,7 +5,7 @@
 //! [`Retention`] decides on a deletion, which takes effect in a later step. Files are represented
 //! by the numbers of their rounds.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::backup::retention::{
     DAY_MS, Expiry, RECOVERY_DAYS_MAX, Retention, Window, spare,
 };

@@ -5,11 +5,10 @@
 //! the previous leader.
 
 mod index;
-#[doc(hidden)]
 pub mod stream;
 
-use crate::{Spec, Tier};
 use index::Indexes;
+use ringleader_engine::{Spec, Tier};
 use stream::Streams;
 
 pub(crate) fn specs() -> Vec<Spec> {

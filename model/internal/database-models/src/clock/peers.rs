@@ -4,7 +4,7 @@
 //! any order. All machines show the same time, so taking the median of different times is left to
 //! the module `votes`.
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::clock::{Clock, STEP_HOLD_MS};
 use stateright::{Model, Property};
 

@@ -6,7 +6,7 @@
 //!
 //! A comparison takes no time, and there is only one wrong time.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::clock::votes::{Moment, Role, Timekeeper, Vote, may_accept};
 use ringleader_protocols::clock::{Clock, HOLD_DOWN_MIN_MS};
 use stateright::{Model, Property};

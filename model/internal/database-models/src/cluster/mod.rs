@@ -22,7 +22,7 @@ pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
 
-use crate::spec::{Builder, Fairness, Parameters, Spec};
+use ringleader_engine::spec::{Builder, Fairness, Parameters, Spec};
 use stateright::{Model, Property};
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;

@@ -10,9 +10,9 @@
 
 mod world;
 
-use crate::spec::{Builder, Fairness};
-use crate::{Spec, Tier};
 use ringleader_core::ids::Tick;
+use ringleader_engine::spec::{Builder, Fairness};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::control::Policy;
 use ringleader_protocols::host::{GroupId, NodeId};
 use stateright::{Model, Property};

@@ -2,7 +2,7 @@
 
 use super::scenario::Kind::{Delete, Get, Put};
 use super::scenario::{Change, Entry, Recovery, Scenario, Setting, call, setting};
-use crate::Tier;
+use ringleader_engine::Tier;
 use ringleader_protocols::dynamo::Conflicts::{self, LastWriteWins, Siblings, Strong};
 use ringleader_protocols::dynamo::Guarantee;
 use ringleader_protocols::dynamo::Timer::{Collect, Discard, Handoff, Repair, Retry, Transfer};

@@ -3,7 +3,7 @@
 //! whose vector it dominates. With a single coordinator, a vector is just one number, so the second
 //! of two concurrent writes always dominates the first.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use stateright::{Model, Property};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

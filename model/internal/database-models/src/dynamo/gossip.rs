@@ -4,7 +4,7 @@
 //! * `GOSSIP-2` a node never suspects itself.
 //! * `GOSSIP-3` once gossip is fair and reliable, exactly the stopped nodes are suspected.
 
-use crate::Spec;
+use ringleader_engine::Spec;
 use ringleader_protocols::dynamo::Gossip;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;

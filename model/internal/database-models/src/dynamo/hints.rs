@@ -5,8 +5,8 @@
 //! either arrives before its delivery times out, or never arrives.
 
 use super::scenario::{Scenario, setting};
-use crate::Spec;
-use crate::spec::{Builder, Fairness};
+use ringleader_engine::Spec;
+use ringleader_engine::spec::{Builder, Fairness};
 use ringleader_protocols::dynamo::{
     Action, Area, Blob, Config, Conflicts, Envelope, Input, Key, Layout, MemoryStorage, Message,
     Output, Peer, Request, Timer,

@@ -8,8 +8,8 @@
 //! begins.
 
 use super::scenario::{Scenario, setting};
-use crate::Spec;
 use crate::cluster::Shared;
+use ringleader_engine::Spec;
 use ringleader_protocols::dynamo::{
     Action, Area, Blob, Config, Conflicts, Envelope, Input, Key, Layout, MemoryStorage, Output,
     Peer, Request, Ring, Timer,

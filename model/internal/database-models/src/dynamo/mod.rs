@@ -15,7 +15,7 @@ pub use observed::Event;
 pub use scenario::{Entry, Scenario};
 pub use world::{Packet, Step, World};
 
-use crate::Spec;
+use ringleader_engine::Spec;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let mut specs: Vec<Spec> = catalog().into_iter().map(Entry::build).collect();
@@ -26,7 +26,7 @@ pub(crate) fn specs() -> Vec<Spec> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Tier;
+    use ringleader_engine::Tier;
     use ringleader_protocols::dynamo::{Conflicts, Guarantee};
 
     #[test]

@@ -1,8 +1,8 @@
 //! The bounds of a model: the cluster, what its clients do, and which timers and faults may occur.
 
 use super::world::{Step, triggers};
-use crate::spec::{Builder, Parameters};
-use crate::{Spec, Tier};
+use ringleader_engine::spec::{Builder, Parameters};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::dynamo::{Conflicts, Guarantee, Member, Quorums, Ring, Table, Timer};
 use ringleader_protocols::host::NodeId;
 

@@ -5,8 +5,8 @@ use super::events::Event::{
     Settle, Shed, ShedInTurn, Split, Tell,
 };
 use super::{Action, Claim, Scenario};
-use crate::spec::{Builder, Fairness};
-use crate::{Spec, Tier};
+use ringleader_engine::spec::{Builder, Fairness};
+use ringleader_engine::{Spec, Tier};
 
 const TWO: Scenario = Scenario {
     founder: 0,

@@ -3,8 +3,8 @@
 //! The leader's region has two peers. One of them always works, and the other one may change its condition between any
 //! two calls. Each turn takes the same time. The properties are listed in [`ringleader_protocols::global::coordinator`].
 
-use crate::Spec;
-use crate::spec::Fairness;
+use ringleader_engine::Spec;
+use ringleader_engine::spec::Fairness;
 use ringleader_protocols::global::coordinator::{
     Call, Contact, End, Next, Reply, SILENCE_MAX, Turn,
 };

@@ -157,7 +157,7 @@ mod tests {
     fn the_quick_models_hold() {
         super::specs()
             .iter()
-            .filter(|it| it.tier == crate::Tier::Quick)
-            .for_each(crate::Spec::assert);
+            .filter(|it| it.tier == ringleader_engine::Tier::Quick)
+            .for_each(ringleader_engine::Spec::assert);
     }
 }

@@ -2,7 +2,7 @@
 //! writes, and drop their stamps. The first region is rolled back to a snapshot, and learns of the
 //! rollback before it raises its floor again.
 
-use crate::{Spec, Tier};
+use ringleader_engine::{Spec, Tier};
 use ringleader_protocols::global::{MemberId, Stamp, Version};
 use stateright::{Model, Property};
 

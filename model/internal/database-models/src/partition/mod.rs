@@ -7,8 +7,6 @@ mod control;
 mod journal;
 mod node;
 mod observed;
-// Public only for the checker's worlds. Not part of the stable interface.
-#[doc(hidden)]
 pub mod parts;
 mod properties;
 mod triggers;
@@ -22,17 +20,17 @@ pub use node::{Store, View};
 pub use observed::{Edge, Observed, Run};
 pub use walk::{Move, Walk};
 
-use crate::Tier::{Quick, Standard};
 use crate::cluster::Bound::{self, Deviations, Faults};
 use crate::cluster::Bounded;
-use crate::spec::Builder;
-use crate::{Spec, Tier};
 use client::Operation::{Get, Put};
 use control::Step::{self, List, Split, Unlist};
 use node::Options;
 use properties::{SKIPS_THE_SPLIT, TRIMS_PAST_THE_ABSENT};
 use ringleader_core::group::Change::{Add, AddLog, Remove};
 use ringleader_core::ids::ReplicaId;
+use ringleader_engine::Spec;
+use ringleader_engine::Tier::{self, Quick, Standard};
+use ringleader_engine::spec::Builder;
 use ringleader_protocols::host::{GroupId, Member};
 use world::Fault::{Depose, Isolate, Restart, Wipe};
 use world::{CONTROL, Partitions, ROOT};
@@ -272,6 +270,6 @@ mod tests {
             .into_iter()
             .map(crate::pins::pinned)
             .filter(|spec| (1..1_000).contains(&spec.states));
-        assert!(small.inspect(crate::Spec::assert).count() >= 2);
+        assert!(small.inspect(ringleader_engine::Spec::assert).count() >= 2);
     }
 }

@@ -4,7 +4,7 @@
 use super::control::Step;
 use super::world::{Partitions, ROOT};
 use crate::cluster::Bounded;
-use crate::spec::Builder;
+use ringleader_engine::spec::Builder;
 use ringleader_protocols::keyspace::Owners;
 
 type Entry = Builder<Bounded<Partitions>>;

@@ -39,7 +39,7 @@ pub(super) enum Event {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Answer {
+pub(super) enum GroupReply {
     /// The read was answered, or the write was executed.
     Served(Life),
     Moved {
@@ -66,7 +66,7 @@ struct Group {
     owned: Option<Descriptor>,
     children: Vec<Route>,
     is_deleted: bool,
-    sessions: Sessions<Answer>,
+    sessions: Sessions<GroupReply>,
 }
 
 impl Group {
@@ -158,29 +158,29 @@ impl Cluster {
     }
 
     /// Answers a read, or returns `None` if the group does not exist.
-    pub(super) fn read(&self, group: GroupId, token: Token) -> Option<Answer> {
+    pub(super) fn read(&self, group: GroupId, token: Token) -> Option<GroupReply> {
         let group = self.groups.get(&group)?;
         Some(match group.life.filter(|_| !group.is_deleted) {
-            None => Answer::Missing,
-            Some(life) if group.owned.is_some_and(|it| it.owns(token)) => Answer::Served(life),
+            None => GroupReply::Missing,
+            Some(life) if group.owned.is_some_and(|it| it.owns(token)) => GroupReply::Served(life),
             Some(life) => {
-                Answer::Moved { life, owned: group.owned, children: group.children.clone() }
+                GroupReply::Moved { life, owned: group.owned, children: group.children.clone() }
             }
         })
     }
 
     /// Executes a write, or returns `None` if the group does not exist.
-    pub(super) fn write(&mut self, group: GroupId, command: Command) -> Option<Answer> {
+    pub(super) fn write(&mut self, group: GroupId, command: Command) -> Option<GroupReply> {
         let answer = self.read(group, command.token)?;
         let sessions = &mut self.groups.get_mut(&group)?.sessions;
         if let Some((session, sequence)) = command.session {
             match sessions.judge(session, sequence) {
                 Verdict::Repeat(earlier) => return Some(earlier.clone()),
-                Verdict::Expired(_) => return Some(Answer::Expired),
+                Verdict::Expired(_) => return Some(GroupReply::Expired),
                 Verdict::Execute | _ => sessions.record(session, sequence, answer.clone()),
             }
         }
-        self.executions[command.write] += u8::from(matches!(answer, Answer::Served(_)));
+        self.executions[command.write] += u8::from(matches!(answer, GroupReply::Served(_)));
         Some(answer)
     }
 }

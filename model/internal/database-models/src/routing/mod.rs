@@ -8,13 +8,13 @@
 mod cluster;
 mod router;
 
-use crate::Spec;
-use crate::spec::{Builder, Fairness};
 use Kind::{BareWrite, EventualRead, StrongRead, Write};
 use cluster::Event::{
     self, Announce, Confirm, Create, Delete, Detach, RollBack, Save, Split, Sweep,
 };
 use cluster::{Cluster, Command, Life};
+use ringleader_engine::Spec;
+use ringleader_engine::spec::{Builder, Fairness};
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::routing::{Floor, Miss};
@@ -469,6 +469,6 @@ impl Model for Scenario {
 mod tests {
     #[test]
     fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+        super::specs().iter().for_each(ringleader_engine::Spec::assert);
     }
 }

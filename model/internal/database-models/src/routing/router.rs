@@ -1,6 +1,6 @@
 //! Drives the rules of [`ringleader_protocols::routing`] for one request, as `impl/internal/cluster/src/router` does.
 
-use super::cluster::{Answer, Command, HOME, Life};
+use super::cluster::{Command, GroupReply, HOME, Life};
 use super::{Job, Kind, Scenario, World};
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::GroupId;
@@ -30,7 +30,7 @@ pub(super) enum Told {
 
 /// The outcome of an attempt: either an answer with the applied index of the replica that gave it,
 /// or a miss.
-pub(super) type Outcome = Result<(Answer, LogIndex), Miss>;
+pub(super) type Outcome = Result<(GroupReply, LogIndex), Miss>;
 
 /// A request in the router.
 #[derive(Clone, Debug, Hash)]
@@ -113,29 +113,30 @@ impl Scenario {
         got: Outcome,
     ) -> Option<Told> {
         let (answer, applied) = match got {
-            Ok((Answer::Expired, _)) => return self.missed(world, it, Miss::Expired),
+            Ok((GroupReply::Expired, _)) => return self.missed(world, it, Miss::Expired),
             Ok(answer) => answer,
             Err(miss) => return self.missed(world, it, miss),
         };
         if it.job.0 == Kind::EventualRead && it.group == HOME {
             let is_floored = match &answer {
-                Answer::Moved { life, .. } => {
+                GroupReply::Moved { life, .. } => {
                     world.maps.is_begun_by(HOME, &(), self.source(*life).0, true)
                 }
-                Answer::Served(_) => true,
-                Answer::Missing | Answer::Expired => false,
+                GroupReply::Served(_) => true,
+                GroupReply::Missing | GroupReply::Expired => false,
             };
             it.is_below_floor = !it.needs_leader() && is_floored && world.floor.is_above(applied);
             if it.is_below_floor {
                 return None;
-            } else if matches!(answer, Answer::Served(_)) && it.reading.0 != Reading::Confirming {
+            } else if matches!(answer, GroupReply::Served(_)) && it.reading.0 != Reading::Confirming
+            {
                 world.floor = world.floor.raised(applied);
             }
         }
         let finding = match answer {
-            Answer::Served(_) => Finding::Found,
-            Answer::Moved { .. } => Finding::Moved,
-            Answer::Missing | Answer::Expired => Finding::Rejected,
+            GroupReply::Served(_) => Finding::Found,
+            GroupReply::Moved { .. } => Finding::Moved,
+            GroupReply::Missing | GroupReply::Expired => Finding::Rejected,
         };
         let (reading, waited) = &mut it.reading;
         match reading.after(finding, || elapsed(*waited)) {
@@ -147,16 +148,16 @@ impl Scenario {
             Verdict::Fail => return Some(Told::Refused(None)),
         }
         match answer {
-            Answer::Served(life) => return Some(Told::Served(life)),
-            Answer::Moved { life, owned, children } => {
+            GroupReply::Served(life) => return Some(Told::Served(life)),
+            GroupReply::Moved { life, owned, children } => {
                 let ((id, index), from) = (self.source(life), it.group);
                 let report = Report { from, table: (), id, schema: (), index, owned, children };
                 world.maps.redirected(report, |_| ());
             }
-            Answer::Missing if world.maps.believes_missing(it.group, &()) => {
+            GroupReply::Missing if world.maps.believes_missing(it.group, &()) => {
                 return Some(Told::Missing);
             }
-            Answer::Missing | Answer::Expired => {}
+            GroupReply::Missing | GroupReply::Expired => {}
         }
         self.reroute(world, it)
     }

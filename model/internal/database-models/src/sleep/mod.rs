@@ -3,15 +3,15 @@
 mod group;
 mod pacing;
 
-use crate::Tier::{Quick, Standard};
 use crate::cluster::Bound::{self, Deviations, Faults};
 use crate::cluster::Bounded;
-use crate::spec::Parameters;
-use crate::{Spec, Tier};
 use group::Fault::{Halt, Isolate, MissBeats, Restart, RestartFollower};
 use group::Sleepers;
 use ringleader_core::group::Request::{Read, Transfer, Write};
 use ringleader_core::ids::ReplicaId;
+use ringleader_engine::Spec;
+use ringleader_engine::Tier::{self, Quick, Standard};
+use ringleader_engine::spec::Parameters;
 
 const PLAIN: Sleepers = Sleepers {
     has_log_replica: false,
@@ -63,6 +63,6 @@ mod tests {
             .into_iter()
             .map(crate::pins::pinned)
             .filter(|spec| (1..1_000).contains(&spec.states));
-        assert!(small.inspect(crate::Spec::assert).count() >= 2);
+        assert!(small.inspect(ringleader_engine::Spec::assert).count() >= 2);
     }
 }

@@ -1,11 +1,11 @@
 //! The model of many groups waking at once. One node is a follower in several sleeping groups,
 //! whose leaders are all on one other node.
 
-use crate::Spec;
 use crate::cluster::{self, Raft};
 use ringleader_core::group::{Durable, Entry, Group, Message, Payload};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Input;
+use ringleader_engine::Spec;
 use ringleader_protocols::host::sleep::{Config, Local, Notice, Output, Sleep};
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use stateright::{Model, Property};

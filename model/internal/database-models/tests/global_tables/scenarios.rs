@@ -8,8 +8,8 @@ use crate::events::Event::{
 use crate::properties::{deletes_only_what_may_go, removes_only_the_unwanted};
 use crate::region::Value::{Expiry, Limit};
 use crate::{Action, Scenario, World};
-use ringleader_database_models::Spec;
-use ringleader_database_models::spec::{Builder, Fairness};
+use ringleader_engine::Spec;
+use ringleader_engine::spec::{Builder, Fairness};
 
 /// Returns a scenario with this number of replicas, in which one message may be late.
 fn scenario(replicas: usize, scripts: &'static [&'static [Event]]) -> Scenario {

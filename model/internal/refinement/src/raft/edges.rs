@@ -5,10 +5,12 @@ use super::{node, production};
 use crate::report::Finding;
 use crate::search::{Finite, Subject, explore_within};
 use anyhow::Result;
-use ringleader_checker::catalog::{self, Entry, ladder};
-use ringleader_checker::group::GroupProtocol;
+use ringleader_catalog::protocols::Entry;
+use ringleader_catalog::protocols::group::GroupProtocol;
+use ringleader_catalog::protocols::group::catalog::{self, ladder};
 use ringleader_database_models::production::Observed;
 use ringleader_engine::Model;
+use ringleader_engine::check::Listed;
 use ringleader_world::{Action, State, World};
 use std::collections::BTreeSet;
 
@@ -33,7 +35,7 @@ const REDUCTION_MAX: usize = 50;
 /// loss are excluded, because the proved protocol does not cover it.
 pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
     let is_covered = |it: &Entry| {
-        !it.properties().iter().any(|name| name.starts_with("PROGRESS"))
+        !it.spec().properties().iter().any(|name| name.starts_with("PROGRESS"))
             && it.world().protocol().mortal == 0
     };
     let tiers = [catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()];

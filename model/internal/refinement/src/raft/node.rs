@@ -3,7 +3,7 @@
 
 use super::mapping::{Event, Mapping, Memory, Run};
 use anyhow::Result;
-use ringleader_checker::group::GroupProtocol;
+use ringleader_catalog::protocols::group::GroupProtocol;
 use ringleader_core::ids::{LogEnd, ReplicaId};
 use ringleader_core::machine::Input;
 use ringleader_world::node::{Call, Fsync, Node, NodeEvent, Outbox};
@@ -20,7 +20,7 @@ pub(super) fn step(
     node: &Node<GroupProtocol>,
     node_event: &NodeEvent<GroupProtocol>,
 ) -> Result<(Node<GroupProtocol>, Outbox<GroupProtocol>)> {
-    let (after, outbox, calls) = node.after_in_full(protocol, node_event, fsync);
+    let (after, outbox, calls) = node.after_noting(protocol, node_event, fsync);
     // Evaluate the lease by the node's actual clock, even if the machine was given a stale reading.
     let mut turn = mapping.turn(run, node.id, Memory::of(&after.machine, after.now()));
     for call in calls {
@@ -53,6 +53,8 @@ pub(super) fn describe(
         NodeEvent::Pass(_) => "time passes".to_owned(),
         NodeEvent::Pause => "is paused".to_owned(),
         NodeEvent::Cut(_) => "loses links".to_owned(),
+        NodeEvent::Stop => "stops for good".to_owned(),
+        NodeEvent::RunAhead => "its clock runs ahead".to_owned(),
         NodeEvent::Chore(chore) => protocol.describe_chore(*chore),
         NodeEvent::Fire(timer) => protocol.describe_timer(*timer),
         NodeEvent::Request { request, .. } => protocol.describe_request(request),

@@ -7,7 +7,9 @@ use super::node;
 use crate::report::Finding;
 use crate::search::{Subject, walk};
 use anyhow::Result;
-use ringleader_checker::group::{AfterLoss, Clients, Ghost, GroupProtocol, Members, Timed};
+use ringleader_catalog::protocols::group::{
+    AfterLoss, Clients, Ghost, GroupProtocol, Members, Timed,
+};
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Change, Drift, Lease, Message, Request, Timer, Timing, Trim,
 };

@@ -211,7 +211,6 @@ impl<P: Protocol> World<P> {
 
     /// Returns the representative of all states that differ from `state` only in names, and the
     /// permutation that produces it. Without symmetry, every state is its own representative.
-    #[doc(hidden)]
     pub fn representative(&self, state: &State) -> (State, usize) {
         if self.symmetry.is_trivial() {
             return (state.clone(), 0);
@@ -273,6 +272,8 @@ impl Action {
             Self::LoseAll => Self::LoseAll,
             Self::Pass(way) => Self::Pass(renamed_mask(way, name)),
             Self::Pause(id) => Self::Pause(name(id)),
+            Self::Stop(id) => Self::Stop(name(id)),
+            Self::RunAhead(id) => Self::RunAhead(name(id)),
             Self::Cut(id, from) => Self::Cut(name(id), renamed_mask(from, name)),
         }
     }

@@ -3,11 +3,11 @@
 use super::{AfterLoss, Clients, GroupProtocol, Members, Timed};
 use crate::protocols::entry::Chosen;
 use crate::protocols::wording::{applicable, count, timing};
-use crate::world::protocol::{Bounded, Trigger};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
 use ringleader_core::quorum::Quorum;
 use ringleader_engine::Parameters;
 use ringleader_world::NODES_MAX;
+use ringleader_world::protocol::{Bounded, Trigger};
 
 /// The upper limit on terms, commands and reads. It keeps the request ids of writes and reads from
 /// overlapping, and no search could finish at such bounds anyway.

@@ -2,9 +2,9 @@
 
 use super::{Event, GroupProtocol};
 use crate::world::history::Moment;
-use crate::world::node::Node;
 use ringleader_core::group::{self, Answer, Message, Payload};
 use ringleader_core::ids::{LogEnd, LogIndex, Tick};
+use ringleader_world::node::Node;
 use std::fmt::{Debug, Display};
 
 pub(super) fn describe_entry<C: Display>(entry: &group::Entry<C>) -> String {
@@ -25,8 +25,7 @@ pub(super) fn describe_end(end: &LogEnd) -> String {
     }
 }
 
-#[doc(hidden)]
-pub fn describe_message<C: Display + Debug>(message: &Message<C>) -> String {
+pub(crate) fn describe_message<C: Display + Debug>(message: &Message<C>) -> String {
     match message {
         Message::RequestVote { term, log_end, by_transfer } => {
             let told = if *by_transfer { ", told to" } else { "" };

@@ -6,14 +6,14 @@
 //! unreachable one is replaced.
 
 use super::{GroupProtocol, always, sometimes, unbroken};
-use crate::world::clock::Clocks;
 use crate::world::history::Value;
-use crate::world::node::{Node, Outbox};
-use crate::world::protocol::{Property, Snapshot};
-use crate::world::{State, World};
 use ringleader_core::group::{Group, Message, Request, Timing};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::quorum::Quorum;
+use ringleader_world::clock::Clocks;
+use ringleader_world::node::{Node, Outbox};
+use ringleader_world::protocol::{Property, Snapshot};
+use ringleader_world::{State, World};
 
 /// The additional bounds of a model with clocks. `Timed::OFF` adds none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -268,9 +268,9 @@ fn leads_later(it: &Snapshot<'_, GroupProtocol>, term: u64) -> bool {
 
 /// Returns whether `CHURN-1` is violated. The property says that no replica campaigns in a later
 /// term while a commit quorum is hearing from its leader, and that the first leader stays in office
-/// as long as no link is cut.
+/// as long as no link is cut and no node has stopped.
 fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
-    let whole = it.nodes.iter().all(|node| node.deaf_to().size() == 0);
+    let whole = it.nodes.iter().all(|node| node.deaf_to().size() == 0 && !node.has_stopped());
     if whole && it.nodes.iter().any(|node| node.machine.term().0 > 1) {
         return true;
     }
@@ -293,7 +293,7 @@ fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
 /// Returns whether a leader has committed in its own term, and a commit quorum that is connected to
 /// it in both directions has applied its whole log. This is the goal in models that cut links.
 #[must_use]
-pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
+pub(crate) fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     nodes.iter().filter(|node| node.machine.is_leader()).any(|leader| {
         let log = leader.machine.log();
@@ -309,7 +309,7 @@ pub fn a_majority_is_led(world: &World<GroupProtocol>, state: &State) -> bool {
 /// Returns whether some node is connected in both directions to both an election quorum and a
 /// commit quorum, and the last term and the last pre-vote are still unused.
 #[must_use]
-pub fn could_be_led(world: &World<GroupProtocol>, state: &State) -> bool {
+pub(crate) fn could_be_led(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let protocol = world.protocol();
     let reaches = |node: &Node<GroupProtocol>| {

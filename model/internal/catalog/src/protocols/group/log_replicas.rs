@@ -3,23 +3,23 @@
 use super::relevance::Command;
 use super::{GroupProtocol, always, unbroken};
 use crate::world::history::Value;
-use crate::world::node::Node;
-use crate::world::protocol::{Concern, Property};
 use ringleader_core::group::{Group, Message, Request};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::node::Node;
+use ringleader_world::protocol::{Concern, Property};
 
 impl GroupProtocol {
     /// Returns the log replicas, which hold a log but no state.
     #[must_use]
-    pub fn log_only(&self) -> ReplicaSet {
+    pub(crate) fn log_only(&self) -> ReplicaSet {
         masked(self.log_replicas, self.replicas)
     }
 }
 
 /// Returns the replicas in a bit mask, among the first `replicas` ids.
-pub fn masked(mask: u8, replicas: u8) -> ReplicaSet {
+pub(crate) fn masked(mask: u8, replicas: u8) -> ReplicaSet {
     (0..replicas).filter(|id| mask & 1 << id != 0).map(ReplicaId).collect()
 }
 

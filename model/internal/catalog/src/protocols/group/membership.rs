@@ -4,12 +4,12 @@
 use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
 use crate::protocols::entry::Purpose;
 use crate::world::history::Value;
-use crate::world::node::Node;
-use crate::world::protocol::{Property, Snapshot};
 use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::node::Node;
+use ringleader_world::protocol::{Property, Snapshot};
 
 /// The first request id for membership changes.
 const FIRST_CHANGE: u64 = 400;
@@ -30,11 +30,11 @@ pub struct Members {
 
 impl Members {
     /// No replica joins or leaves.
-    pub const FIXED: Self = Self { outside: 0, plan: &[], in_order: true, requests: 0 };
+    pub(crate) const FIXED: Self = Self { outside: 0, plan: &[], in_order: true, requests: 0 };
 
     /// Returns whether any replica may join or leave.
     #[must_use]
-    pub fn may_change(&self) -> bool {
+    pub(crate) fn may_change(&self) -> bool {
         self.requests > 0
     }
 
@@ -295,7 +295,7 @@ pub(super) fn invoked() -> Vec<Event> {
 
 /// Briefly describes a membership change, for diagrams.
 #[must_use]
-pub fn describe_change(change: Change) -> String {
+pub(crate) fn describe_change(change: Change) -> String {
     match change {
         Change::Add(id) => format!("operator: add replica {}", id.0),
         Change::AddLog(id) => format!("operator: add log replica {}", id.0),

@@ -3,16 +3,12 @@
 pub mod catalog;
 
 mod bounds;
-#[doc(hidden)]
-pub mod describe;
+pub(crate) mod describe;
 mod leases;
-#[doc(hidden)]
-pub mod log_replicas;
-#[doc(hidden)]
-pub mod membership;
+mod log_replicas;
+mod membership;
 mod properties;
-#[doc(hidden)]
-pub mod relevance;
+pub(crate) mod relevance;
 mod repair;
 mod session_tokens;
 mod sessions;
@@ -21,17 +17,15 @@ mod snapshots;
 mod triggers;
 mod votes;
 
-pub use leases::{Timed, a_majority_is_led, could_be_led};
+pub use leases::Timed;
+pub(crate) use leases::{a_majority_is_led, could_be_led};
 pub use membership::Members;
 pub(crate) use membership::{is_changed, is_settled};
 pub use properties::Outline;
 pub use repair::AfterLoss;
 pub use session_tokens::{Clients, Seen};
 
-use crate::world::clock::Clocks;
 use crate::world::history::{History, Moment, Value};
-use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::world::protocol::{Concern, Property, Protocol, always, sometimes};
 use describe::{describe_event, describe_message, describe_node};
 use properties::unbroken;
 use ringleader_core::group::{
@@ -40,6 +34,9 @@ use ringleader_core::group::{
 };
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::clock::Clocks;
+use ringleader_world::node::{MARK_LOST_WRITE, Node, Outbox};
+use ringleader_world::protocol::{Concern, Property, Protocol, always, sometimes};
 
 /// The first request id for reads. The ids of writes start at 1.
 const FIRST_READ: u64 = 100;
@@ -189,7 +186,6 @@ pub struct View<C = Value> {
 impl<C: relevance::Command> View<C> {
     /// Creates a view from a replica's log in memory and the machine that it would recover after a
     /// crash.
-    #[doc(hidden)]
     #[must_use]
     pub fn new(log: Log<C>, recovered: Group<C>) -> Self {
         Self { log, recovered }
@@ -197,9 +193,8 @@ impl<C: relevance::Command> View<C> {
 
     /// Returns the lowest term that this replica can ever have again, allowing for a crash if
     /// `may_crash` is true.
-    #[doc(hidden)]
     #[must_use]
-    pub fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
+    pub(crate) fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
         if may_crash { machine.term().min(self.recovered.term()) } else { machine.term() }
     }
 }
@@ -225,11 +220,6 @@ impl Protocol for GroupProtocol {
 
     fn nodes(&self) -> u8 {
         self.replicas
-    }
-
-    fn interchangeable(&self) -> u8 {
-        let storage = self.interchangeable_sets()[0];
-        (0..self.replicas).find(|&id| !storage.contains(ReplicaId(id))).unwrap_or(self.replicas)
     }
 
     /// Groups the replicas to which the bounds give the same role. A Raft configuration contains

@@ -5,11 +5,11 @@ use super::{
     session_tokens, sessions, snapshots,
 };
 use crate::world::history::Value;
-use crate::world::node::Node;
-use crate::world::protocol::{Kind, Outlines, Property, Snapshot};
 use ringleader_core::group::{Log, Trim, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::node::Node;
+use ringleader_world::protocol::{Kind, Outlines, Property, Snapshot};
 
 const EVERYTHING_APPLIED: &str = "every command is committed and applied everywhere";
 

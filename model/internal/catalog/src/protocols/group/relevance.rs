@@ -6,15 +6,15 @@
 //! messages on random runs, and reports *undecided* if one of them still has an effect.
 
 use super::{View, log_replicas, snapshots};
-use crate::world::protocol::Concern;
 use ringleader_core::group::{self, Ask, Durable, Group, Log, Message, Timer};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_world::protocol::Concern;
 use std::fmt::Debug;
 use std::hash::Hash;
 
 /// The receiver of a message. `C` is the type of the group's commands.
-pub struct To<'a, C> {
+pub(crate) struct To<'a, C> {
     pub machine: &'a Group<C>,
     pub disk: &'a Durable<C>,
     pub view: &'a View<C>,
@@ -33,7 +33,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Command for C {}
 /// would ignore it in this state and in every later state, even after a crash. The rules rely on
 /// two facts: durable terms and votes never regress, and `matched` never decreases within a term.
 #[must_use]
-pub fn receiver<C: Command>(
+pub(crate) fn receiver<C: Command>(
     from: ReplicaId,
     message: &Message<C>,
     to: &To<'_, C>,
@@ -101,7 +101,7 @@ pub fn receiver<C: Command>(
 
 /// Returns whether the sender may still need the response to its message.
 #[must_use]
-pub fn sender<C: Command>(
+pub(crate) fn sender<C: Command>(
     (machine, view): (&Group<C>, &View<C>),
     message: &Message<C>,
     to: ReplicaId,

@@ -6,12 +6,12 @@
 
 use super::{GroupProtocol, always, sometimes};
 use crate::world::history::Value;
-use crate::world::node::{Node, Outbox};
-use crate::world::protocol::{Concern, Property};
 use ringleader_core::group::{Fence, Group, Message, SnapshotMark, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_world::node::{Node, Outbox};
+use ringleader_world::protocol::{Concern, Property};
 
 const OF_HOSTS: Term = Term(0);
 const ASKS: Message<Value> = Message::Staged { term: OF_HOSTS, end: LogIndex::ZERO, parts: 0 };

@@ -6,9 +6,9 @@
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
 use crate::world::history::Value;
-use crate::world::protocol::Property;
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
+use ringleader_world::protocol::Property;
 
 /// The clients that make a model's writes and eventual reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

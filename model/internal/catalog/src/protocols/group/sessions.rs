@@ -6,11 +6,11 @@
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
 use crate::world::history::Value;
-use crate::world::node::Node;
-use crate::world::protocol::Property;
 use ringleader_core::group::session::{Attempt, Judgement, SessionId, Sessions};
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
+use ringleader_world::node::Node;
+use ringleader_world::protocol::Property;
 
 /// The first request id for retried commands.
 const FIRST_RETRY: u64 = 500;

@@ -6,11 +6,11 @@
 
 use super::{GroupProtocol, always, unbroken};
 use crate::world::history::Value;
-use crate::world::node::Outbox;
-use crate::world::protocol::Property;
 use ringleader_core::group::{Ask, Flow, Group, Message, Timer, Told};
 use ringleader_core::ids::{LogIndex, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_world::node::Outbox;
+use ringleader_world::protocol::Property;
 
 type Replica = Group<Value>;
 

@@ -4,13 +4,13 @@
 use super::relevance::{Command, To, is_changed_by};
 use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};
 use crate::world::history::Value;
-use crate::world::node::{Node, Outbox};
-use crate::world::protocol::{Concern, Property, Snapshot};
 use ringleader_core::group::{
     Ask, Log, Message, Payload, Rename, SnapshotMark, Told, Trim, invariant,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::Quorum;
+use ringleader_world::node::{Node, Outbox};
+use ringleader_world::protocol::{Concern, Property, Snapshot};
 
 /// A state of the state machine, represented by the commands that produced it, in order.
 type Commands = Vec<Value>;

@@ -3,9 +3,9 @@
 //! `sometimes` property which shows that the feature is used.
 
 use super::GroupProtocol;
-use crate::world::protocol::{Kind, Outlines, Property, Trigger, sometimes};
 use ringleader_core::group::{AtElection, Change, Payload};
 use ringleader_core::ids::ReplicaId;
+use ringleader_world::protocol::{Kind, Outlines, Property, Trigger, sometimes};
 
 pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
     type Reached = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;

@@ -2,9 +2,9 @@
 //! execution.
 
 use super::{GroupProtocol, View};
-use crate::world::node::Node;
 use ringleader_core::group::{Message, Trim, Write};
 use ringleader_core::ids::Term;
+use ringleader_world::node::Node;
 
 type Replica = Node<GroupProtocol>;
 

@@ -1,15 +1,15 @@
 //! Models of the quorum register: those that hold, and common claims that have a counterexample.
 
-use crate::check::liveness::Goal;
 use crate::protocols::Entry;
 use crate::protocols::quorum::table::{Mode, ring};
 use crate::protocols::quorum::{Client, QuorumProtocol};
 use crate::world::guarantees::Guarantee::{
     self, Eventual, Linearizable, MonotonicReads, ReadYourWrites, Regular,
 };
-use crate::world::node::Fsync;
-use crate::world::{Bounds, State, World};
 use ringleader_protocols::leaderless::quorum::{ForeignEpoch, Placement, Ring};
+use ringleader_world::check::liveness::Goal;
+use ringleader_world::node::Fsync;
+use ringleader_world::{Bounds, State, World};
 
 const LOST_WRITE: &str = "a crash lost a write on its way";
 const REPLACED: &str = "a copy was replaced by a later one";

@@ -7,15 +7,18 @@ use crate::protocols::entry::Chosen;
 use crate::protocols::wording::{applicable, count};
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
-use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::world::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
 use ringleader_core::group::Rename;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::Parameters;
 use ringleader_protocols::leaderless::quorum::{
     Answer, Ask, Config, ForeignEpoch, Message, Order, Placement, Quorum, Repair, Request, Ring,
     Stamp, Timer, Told, Version, invariant,
+};
+use ringleader_world::node::{MARK_LOST_WRITE, Node, Outbox};
+use ringleader_world::protocol::{
+    Bounded, Concern, Property, Protocol, Snapshot, always, sometimes,
 };
 use std::fmt::Write as _;
 
@@ -132,11 +135,11 @@ impl Protocol for QuorumProtocol {
     /// Counts as interchangeable the owners that coordinate no request, because no stamp contains
     /// their ids. In a sloppy quorum no nodes are interchangeable, because fallback nodes are
     /// chosen in order of id.
-    fn interchangeable(&self) -> u8 {
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
         let first_asked = self.clients.iter().map(|it| it.node).min().unwrap_or(0);
         let alike = self.rings.len() == 1 && self.placement == Placement::Strict;
         let owners = u8::try_from(self.rings[0].owners.len()).unwrap_or(0);
-        if alike { first_asked.min(owners) } else { 0 }
+        vec![ReplicaSet::first(if alike { first_asked.min(owners) } else { 0 })]
     }
 
     fn config(&self, id: ReplicaId) -> Config {

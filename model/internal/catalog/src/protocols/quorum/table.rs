@@ -5,16 +5,16 @@
 //! guarantee. It compares whole states, not fingerprints.
 
 use crate::protocols::quorum::{Asked, Client, QuorumProtocol};
-use crate::report::counterexample::narrate;
 use crate::world::guarantees::Guarantee;
-use crate::world::node::Fsync;
-use crate::world::protocol::Kind;
-use crate::world::{Action, Bounds, State, World};
 use ringleader_core::ids::ReplicaId;
 use ringleader_protocols::leaderless::quorum::{
     ForeignEpoch, Order, Placement, Repair, Ring, RingEpoch,
 };
 use ringleader_trace::Trace;
+use ringleader_world::node::Fsync;
+use ringleader_world::protocol::Kind;
+use ringleader_world::report::narrate;
+use ringleader_world::{Action, Bounds, State, World};
 use rustc_hash::FxHashMap;
 use stateright::Model;
 use std::fmt::Write as _;
@@ -35,7 +35,8 @@ pub enum Mode {
 
 impl Mode {
     /// All modes.
-    pub const ALL: [Self; 4] = [Self::NoRepair, Self::Asynchronous, Self::Blocking, Self::AskFirst];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::NoRepair, Self::Asynchronous, Self::Blocking, Self::AskFirst];
 
     /// Returns a short name for these clients.
     #[must_use]
@@ -117,7 +118,7 @@ pub struct Cell {
 
 /// The parts of the table, in order. There is no part for two writers in a sloppy quorum, because a
 /// second writer could only weaken its guarantees further.
-pub const PARTS: [(Placement, Clients); 3] = [
+pub(crate) const PARTS: [(Placement, Clients); 3] = [
     (Placement::Strict, Clients::OneWriter),
     (Placement::Strict, Clients::TwoWriters),
     (Placement::Sloppy, Clients::OneWriter),
@@ -270,7 +271,7 @@ impl Explored {
 
     /// Returns the weakest guarantee that does not hold, with its shortest counterexample.
     #[must_use]
-    pub fn next_stronger(&self) -> Option<(Guarantee, &Trace)> {
+    pub(crate) fn next_stronger(&self) -> Option<(Guarantee, &Trace)> {
         self.outcomes.iter().rev().find_map(|(guarantee, outcome)| match outcome {
             Outcome::Holds => None,
             Outcome::Broken(trace) => Some((*guarantee, trace)),
@@ -332,7 +333,7 @@ pub fn markdown(explored: &[Explored]) -> String {
 /// Returns a ring whose owners are the first `owners` nodes, followed by `stand_ins` fallback
 /// nodes.
 #[must_use]
-pub fn ring(epoch: u64, owners: u8, stand_ins: u8) -> Ring {
+pub(crate) fn ring(epoch: u64, owners: u8, stand_ins: u8) -> Ring {
     Ring {
         epoch: RingEpoch(epoch),
         owners: (0..owners).map(ReplicaId).collect(),

@@ -3,7 +3,7 @@
 use super::SplitProtocol;
 use crate::protocols::Entry;
 use crate::protocols::group::catalog::bounds;
-use crate::world::node::Fsync;
+use ringleader_world::node::Fsync;
 
 fn entry(
     title: (&'static str, &'static str),

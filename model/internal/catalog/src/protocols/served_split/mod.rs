@@ -12,17 +12,18 @@ use super::group::View;
 use super::group::describe::describe_message;
 use super::group::relevance::{self, To};
 use super::wording::count;
-use crate::world::node::{Node, Outbox};
-use crate::world::protocol::{Bounded, Concern, Kind, Outlines, Property, Protocol};
 use machine::{GROUPS, Message, Server};
 use ringleader_core::group;
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term};
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_database_models::partition::parts::{
     self, CHILD, Call, Cause, Host, Note, Observer, PARENT,
 };
 use ringleader_database_models::partition::{Command, Operation};
 use ringleader_engine::Parameters;
 use ringleader_protocols::host::GroupId;
+use ringleader_world::node::{Node, Outbox};
+use ringleader_world::protocol::{Bounded, Concern, Kind, Outlines, Property, Protocol};
 
 /// The clients' scripts. One client writes an item in the right half of the partition, and another
 /// client reads it. Both initially know only the parent.
@@ -83,8 +84,8 @@ impl Protocol for SplitProtocol {
         3
     }
 
-    fn interchangeable(&self) -> u8 {
-        0
+    fn interchangeable_sets(&self) -> Vec<ReplicaSet> {
+        Vec::new()
     }
 
     fn config(&self, id: ReplicaId) -> Host {

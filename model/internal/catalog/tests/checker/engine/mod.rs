@@ -4,29 +4,26 @@
 //! from a checkpoint.
 
 mod orbits;
-mod two_phase;
 
-use orbits::{add_up, each_state};
-use ringleader_checker::catalog::{self, Entry};
-use ringleader_checker::engine::fingerprint::Width;
-use ringleader_checker::engine::{
-    self, Checkpoint, Ending, Explore, Limits, Outcome, Plain, Settings,
+use orbits::add_up;
+use ringleader_catalog::models;
+use ringleader_catalog::protocols::Entry;
+use ringleader_catalog::protocols::group::{GroupProtocol, catalog};
+use ringleader_catalog::protocols::quorum::{self, QuorumProtocol};
+use ringleader_engine::check::{Engine, Options, Resource, Verdict};
+use ringleader_engine::search::fingerprint::{Width, of_bytes};
+use ringleader_engine::search::{
+    self, Checkpoint, End, Exploration, Explore, Found, JournalError, Kind,
 };
-use ringleader_checker::group::GroupProtocol;
-use ringleader_checker::packed::Packed;
-use ringleader_checker::protocol::Bounded;
-use ringleader_checker::quorum::QuorumProtocol;
-use ringleader_checker::search::{Engine, Options, Verdict};
-use ringleader_checker::world::World;
-use ringleader_checker::{models, quorum_catalog};
-use stateright::{Expectation, Model, Property};
+use ringleader_world::World;
+use ringleader_world::protocol::Bounded;
+use stateright::Model;
 use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
-use two_phase::TwoPhaseCommit;
 
-fn explore(what: &impl Explore, settings: &Settings) -> Outcome {
-    engine::explore(what, settings, &mut |_| ()).expect("no checkpoint, no error")
+fn explore(what: &impl Explore, options: &Options) -> Exploration {
+    search::explore(what, options, &mut |_| ()).expect("no checkpoint, no error")
 }
 
 /// The size in states above which a model takes the engine seconds to check.
@@ -61,7 +58,7 @@ fn counts_what_stateright_counts() {
             // With several threads stateright's depth is an estimate.
             let threads = if engine == Engine::Stateright { 1 } else { 2 };
             let options = Options { engine, threads, symmetry, ..Options::default() };
-            let report = entry.check(None, options, &mut |_| ());
+            let report = entry.check(&options, &mut |_| ());
             let holds = matches!(report.verdict, Verdict::Holds);
             assert!(holds, "{}: {:?}", entry.name(), report.verdict);
             (report.states, report.transitions, report.depth)
@@ -90,7 +87,7 @@ fn a_worker_takes_the_steps_that_the_world_defines() {
     for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
         compare_steps(&entry(name));
     }
-    quorum_catalog::quick().iter().for_each(compare_steps);
+    quorum::catalog::quick().iter().for_each(compare_steps);
 }
 
 /// Compares the worker's steps with the world's on up to `STATES_MAX` states. The search is
@@ -98,7 +95,7 @@ fn a_worker_takes_the_steps_that_the_world_defines() {
 fn compare_steps<P: Bounded>(entry: &Entry<P>) {
     const STATES_MAX: usize = 5_000;
     let world = entry.world();
-    let (mut worker, mut found) = (world.worker(Width::Narrow), engine::Found::default());
+    let (mut worker, mut found) = (world.worker(Width::Narrow), Found::default());
     let (mut known, mut open) = (HashSet::new(), Vec::new());
     world.start(&mut worker, &mut found);
     let mut defined = world.init_states();
@@ -137,35 +134,8 @@ fn orbits_add_up_to_the_states_without_symmetry() {
         add_up(&entry(name));
     }
     let has_more = |entry: &&Entry<QuorumProtocol>| add_up(entry) > entry.pinned;
-    let count = quorum_catalog::quick().iter().filter(has_more).count();
+    let count = quorum::catalog::quick().iter().filter(has_more).count();
     assert!(count >= 2, "only {count} models of the register have interchangeable nodes");
-}
-
-/// The known counts: 288, 8,832 and 296,448 states.
-#[test]
-fn two_phase_commit_has_the_known_number_of_states() {
-    for (managers, states) in [(3, 288), (5, 8_832), (7, 296_448)] {
-        let model = TwoPhaseCommit { managers };
-        let plain = Plain::new(&model).expect("no property says eventually");
-        let ours = explore(&plain, &Settings::default());
-        assert!(matches!(ours.ending, Ending::Exhausted), "{:?}", ours.ending);
-        assert_eq!((ours.states, ours.seen), (states, 0b111), "{managers} managers");
-        let plain = Plain::with_representative(&model, two_phase::sorted).expect("as before");
-        let orbits = each_state(&plain);
-        assert_eq!(orbits.len() as u64, explore(&plain, &Settings::default()).states);
-        let size = |packed: &Vec<u8>| {
-            two_phase::orbit_size(&two_phase::State::unpack(packed).expect("just packed"))
-        };
-        assert_eq!(orbits.iter().map(size).sum::<u64>(), states, "{managers} managers");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn two_phase_commit_of_eight_has_the_known_number_of_states() {
-    let model = TwoPhaseCommit { managers: 8 };
-    let plain = Plain::new(&model).expect("no property says eventually");
-    assert_eq!(explore(&plain, &Settings::default()).states, 1_745_408);
 }
 
 /// The number of states is the same with narrow or wide fingerprints, and with one thread or many.
@@ -174,52 +144,65 @@ fn neither_threads_nor_the_width_of_fingerprints_change_anything() {
     let entry = entry("even");
     for threads in [1, 2, 5] {
         for width in [Width::Narrow, Width::Wide] {
-            let settings = Settings { threads, width, ..Settings::default() };
-            let outcome = explore(&entry.world(), &settings);
+            let options = Options { threads, width, ..Options::default() };
+            let outcome = explore(&entry.world(), &options);
             assert_eq!(outcome.states, entry.pinned as u64, "{threads} threads, {width:?}");
         }
     }
 }
 
-/// A toy model that adds up the rolls of a die. Some sums violate its invariant.
+/// A toy model that adds up the rolls of a die. The given sum violates its invariant.
 struct Sums(u32);
 
-impl Model for Sums {
-    type State = Sum;
-    type Action = u32;
+fn sum(packed: &[u8]) -> u32 {
+    u32::from_le_bytes(packed.try_into().expect("a sum has four bytes"))
+}
 
-    fn init_states(&self) -> Vec<Sum> {
-        vec![Sum(0)]
+fn reach(sum: u32, width: Width, found: &mut Found) {
+    found.raw.extend(sum.to_le_bytes());
+    found.push(of_bytes(&sum.to_le_bytes(), width));
+}
+
+impl Explore for Sums {
+    type Worker<'w> = Width;
+
+    fn worker(&self, width: Width) -> Width {
+        width
     }
 
-    fn actions(&self, state: &Sum, actions: &mut Vec<u32>) {
-        if state.0 < 10_000 {
-            actions.extend([1, 7, 100]);
+    fn start(&self, width: &mut Width, found: &mut Found) {
+        reach(0, *width, found);
+    }
+
+    fn expand(&self, width: &mut Width, packed: &[u8], found: &mut Found) {
+        for roll in [1, 7, 100] {
+            reach(sum(packed) + roll, *width, found);
         }
     }
 
-    fn next_state(&self, state: &Sum, action: u32) -> Option<Sum> {
-        Some(Sum(state.0 + action))
+    fn finish(&self, _: &mut Width, raw: &[u8], packed: &mut Vec<u8>) -> u32 {
+        packed.extend(raw);
+        u32::from(sum(raw) != self.0)
     }
 
-    fn properties(&self) -> Vec<Property<Self>> {
-        vec![
-            Property::always("not forbidden", |it: &Self, state: &Sum| state.0 != it.0),
-            Property::sometimes("past the end", |_, state: &Sum| state.0 > 10_000),
-        ]
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Sum(u32);
-
-impl Packed for Sum {
-    fn pack(&self, bytes: &mut Vec<u8>) {
-        bytes.extend_from_slice(&self.0.to_le_bytes());
+    fn properties(&self) -> &[(&'static str, Kind)] {
+        &[("not forbidden", Kind::Always)]
     }
 
-    fn unpack(bytes: &[u8]) -> Option<Self> {
-        bytes.try_into().ok().map(|bytes| Self(u32::from_le_bytes(bytes)))
+    fn coverage(&self, _: &[u64]) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+
+    fn accepts(&self, packed: &[u8]) -> bool {
+        packed.len() == 4
+    }
+
+    fn journal(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn repeat(&self, _: &[u8]) -> Result<(), JournalError> {
+        Ok(())
     }
 }
 
@@ -227,14 +210,11 @@ impl Packed for Sum {
 fn the_first_counterexample_is_a_shortest_one() {
     for (forbidden, steps) in [(0, 0), (1, 1), (14, 2), (321, 6), (9_999, 114)] {
         for width in [Width::Narrow, Width::Wide] {
-            let model = Sums(forbidden);
-            let plain = Plain::new(&model).expect("no property says eventually");
-            let outcome = explore(&plain, &Settings { width, ..Settings::default() });
-            let Ending::Violated { property: 0, path } = outcome.ending else {
-                panic!("{forbidden}: {:?}", outcome.ending)
+            let outcome = explore(&Sums(forbidden), &Options { width, ..Options::default() });
+            let End::Violated { property: 0, path } = outcome.end else {
+                panic!("{forbidden}: {:?}", outcome.end)
             };
             assert_eq!(path.len(), steps, "{forbidden}");
-            let sum = |packed: &[u8]| Sum::unpack(packed).expect("just packed").0;
             let taken: Vec<u32> = path.iter().map(|it| sum(&it.after) - sum(&it.packed)).collect();
             assert!(taken.iter().all(|it| [1, 7, 100].contains(it)), "{taken:?}");
             assert_eq!(taken.iter().sum::<u32>(), forbidden);
@@ -242,48 +222,12 @@ fn the_first_counterexample_is_a_shortest_one() {
     }
 }
 
-#[test]
-fn what_never_happens_is_seen() {
-    let model = Sums(20_000);
-    let plain = Plain::new(&model).expect("no property says eventually");
-    let outcome = explore(&plain, &Settings::default());
-    assert!(matches!(outcome.ending, Ending::Exhausted));
-    assert_eq!(outcome.seen, 0b11);
-}
-
-#[test]
-fn eventually_is_refused() {
-    struct Someday;
-    impl Model for Someday {
-        type State = Sum;
-        type Action = u32;
-
-        fn init_states(&self) -> Vec<Sum> {
-            vec![Sum(0)]
-        }
-
-        fn actions(&self, _: &Sum, _: &mut Vec<u32>) {}
-
-        fn next_state(&self, _: &Sum, _: u32) -> Option<Sum> {
-            None
-        }
-
-        fn properties(&self) -> Vec<Property<Self>> {
-            let expectation = Expectation::Eventually;
-            vec![Property { expectation, name: "some day", condition: |_, _| false }]
-        }
-    }
-    let refused = Plain::new(&Someday).err().expect("not decidable like this");
-    assert_eq!(refused.property, "some day");
-}
-
-fn settings_with(path: &Path, identity: &str, limits: Limits) -> Settings {
+/// Returns the options of a search that saves itself and gives up as soon as it can.
+fn interrupted(path: &Path, identity: &str) -> Options<'static> {
     let (path, identity) = (path.to_owned(), identity.to_owned());
     let checkpoint = Some(Checkpoint { path, identity, every: Duration::from_mins(1) });
-    Settings { limits, checkpoint, ..Settings::default() }
+    Options { time_limit: Some(Duration::ZERO), checkpoint, ..Options::default() }
 }
-
-const NO_TIME: Limits = Limits { time: Some(Duration::ZERO), memory_bytes: None };
 
 /// Returns a fresh world, as a new process would have.
 fn world() -> World<GroupProtocol> {
@@ -300,22 +244,23 @@ fn a_search_that_was_interrupted_counts_the_same() {
 }
 
 fn interrupt(name: &str) {
-    let whole = explore(&entry(name).world(), &Settings::default());
+    let whole = explore(&entry(name).world(), &Options::default());
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("search");
-    let settings = settings_with(&path, name, NO_TIME);
+    let options = interrupted(&path, name);
     let mut processes = 0;
     let last = loop {
         processes += 1;
-        let outcome = explore(&entry(name).world(), &settings);
-        if matches!(outcome.ending, Ending::Exhausted) {
+        let outcome = explore(&entry(name).world(), &options);
+        if matches!(outcome.end, End::Exhausted) {
             break outcome;
         }
-        assert!(matches!(outcome.ending, Ending::OutOfTime), "{:?}", outcome.ending);
+        assert!(matches!(outcome.end, End::OutOf(Resource::Time)), "{:?}", outcome.end);
         assert!(outcome.states <= whole.states && path.exists());
     };
     assert!(processes > 10, "{processes} processes");
-    let counts = |it: &Outcome| (it.states, it.transitions, it.depth, it.seen, it.coverage.clone());
+    let counts =
+        |it: &Exploration| (it.states, it.transitions, it.depth, it.seen, it.coverage.clone());
     assert_eq!(counts(&last), counts(&whole));
     assert!(!path.exists(), "there is nothing to go on with");
 }
@@ -325,13 +270,13 @@ fn a_file_of_another_search_or_a_damaged_one_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("search");
     for _ in 0..4 {
-        explore(&world(), &settings_with(&path, "pipelining", NO_TIME));
+        explore(&world(), &interrupted(&path, "pipelining"));
     }
     let good = std::fs::read(&path).expect("was written");
     let refused = |bytes: &[u8], identity: &str, says: &str| {
         std::fs::write(&path, bytes).expect("writable");
-        let settings = settings_with(&path, identity, NO_TIME);
-        let error = engine::explore(&world(), &settings, &mut |_| ()).err();
+        let options = interrupted(&path, identity);
+        let error = search::explore(&world(), &options, &mut |_| ()).err();
         let error = error.unwrap_or_else(|| panic!("accepted, should say {says}")).to_string();
         assert!(error.contains(says), "{error}");
     };
@@ -347,8 +292,8 @@ fn a_file_of_another_search_or_a_damaged_one_is_refused() {
         refused(&bad, "pipelining", "damaged");
     }
     std::fs::write(&path, &good).expect("writable");
-    let settings = settings_with(&path, "pipelining", Limits::default());
-    let resumed = explore(&world(), &settings);
+    let options = Options { time_limit: None, ..interrupted(&path, "pipelining") };
+    let resumed = explore(&world(), &options);
     assert_eq!(resumed.states, entry("pipelining").pinned as u64);
 }
 
@@ -358,19 +303,18 @@ fn a_file_of_another_protocol_is_refused_even_under_the_same_name() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("search");
     for _ in 0..4 {
-        explore(&world(), &settings_with(&path, "same", NO_TIME));
+        explore(&world(), &interrupted(&path, "same"));
     }
-    let settings = settings_with(&path, "same", NO_TIME);
-    let error = engine::explore(&entry("reads").world(), &settings, &mut |_| ()).err();
+    let options = interrupted(&path, "same");
+    let error = search::explore(&entry("reads").world(), &options, &mut |_| ()).err();
     let error = error.expect("another protocol").to_string();
     assert!(error.contains("the journal is of another model"), "{error}");
 }
 
 #[test]
 fn too_little_memory_ends_a_search() {
-    let limits = Limits { memory_bytes: Some(1), ..Limits::default() };
-    let outcome = explore(&world(), &Settings { limits, ..Settings::default() });
-    assert!(matches!(outcome.ending, Ending::OutOfMemory), "{:?}", outcome.ending);
+    let outcome = explore(&world(), &Options { memory_bytes_max: Some(1), ..Options::default() });
+    assert!(matches!(outcome.end, End::OutOf(Resource::Memory)), "{:?}", outcome.end);
     assert!(outcome.states < entry("pipelining").pinned as u64);
 }
 
@@ -378,7 +322,7 @@ fn too_little_memory_ends_a_search() {
 #[test]
 fn a_state_costs_few_bytes() {
     let entry = entry("pipelining");
-    let outcome = explore(&entry.world(), &Settings::default());
+    let outcome = explore(&entry.world(), &Options::default());
     let bytes = outcome.bytes_max as u64 / outcome.states;
     assert!((8..24).contains(&bytes), "{bytes} bytes a state");
 }

@@ -1,10 +1,11 @@
 //! Counts the states of a world without symmetry in three ways: by adding up its orbits, with the
 //! engine, and with stateright.
 
-use ringleader_checker::catalog::Entry;
-use ringleader_checker::engine::fingerprint::Width;
-use ringleader_checker::engine::{self, Explore, Settings};
-use ringleader_checker::protocol::Bounded;
+use ringleader_catalog::protocols::Entry;
+use ringleader_engine::check::Options;
+use ringleader_engine::search::fingerprint::Width;
+use ringleader_engine::search::{self, Explore};
+use ringleader_world::protocol::Bounded;
 use stateright::{Checker, Model};
 use std::collections::HashSet;
 
@@ -14,7 +15,7 @@ pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
     let representatives = each_state(&world);
     let orbits = representatives.iter().map(|packed| world.orbit_size(&world.unpacked(packed)));
     let sum = orbits.sum::<usize>();
-    let all = engine::explore(&entry.world_with_names(), &Settings::default(), &mut |_| ());
+    let all = search::explore(&entry.world_with_names(), &Options::default(), &mut |_| ());
     let all = all.expect("no checkpoint, no error");
     assert_eq!(all.states, sum as u64, "{}", entry.name);
     let reference = entry.world_with_names().checker().threads(2).spawn_bfs().join();
@@ -27,11 +28,11 @@ pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
 }
 
 /// Returns every state in packed form. The search compares whole states instead of fingerprints.
-pub(crate) fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
+fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
     let mut worker = model.worker(Width::Narrow);
     let mut known = HashSet::new();
     let mut open = Vec::new();
-    let mut found = engine::Found::default();
+    let mut found = search::Found::default();
     model.start(&mut worker, &mut found);
     loop {
         for raw in found.take_raw() {

@@ -2,9 +2,9 @@
 //! decide which properties a scenario claims.
 
 use super::World;
-use crate::Spec;
 use crate::dynamo::scenario::{Call, Kind, Scenario, Setting};
-use crate::spec::Builder;
+use ringleader_engine::Spec;
+use ringleader_engine::spec::Builder;
 use ringleader_protocols::dynamo::{Conflicts, Guarantee};
 
 /// A predicate that says whether a property applies to a call under a setting.

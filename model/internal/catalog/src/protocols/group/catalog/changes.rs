@@ -9,9 +9,9 @@ use crate::protocols::group::membership::{
     READ_SPANS_A_CHANGE, TRANSFER_SPANS_A_CHANGE,
 };
 use crate::protocols::group::{GroupProtocol, Members, Timed};
-use crate::world::node::Fsync;
 use ringleader_core::group::{AnnounceCommit, Change};
 use ringleader_core::ids::ReplicaId;
+use ringleader_world::node::Fsync;
 
 /// Two of four replicas leave, in either order.
 const TWO_OF_FOUR: Members = Members {

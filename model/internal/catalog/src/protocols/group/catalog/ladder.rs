@@ -15,8 +15,8 @@ use crate::protocols::group::GroupProtocol;
 use crate::protocols::group::catalog::{
     CALM, CALM_ONE_ENTRY, Entry, LATE_LEADER, OWN_STEP, REPLACED, bounds, group,
 };
-use crate::world::node::Fsync;
 use ringleader_core::group::AtElection;
+use ringleader_world::node::Fsync;
 
 const UNTIL_LAST_CRASH: Fsync = Fsync::OwnStepUntilLastCrash { pending_max: 2 };
 

@@ -5,14 +5,14 @@ use super::{
     CALM, CRASH, Entry, LATE_LEADER, LOST_WRITE, OWN_STEP, PERSIST, REPLACED, bounds, group,
     is_within_bounds,
 };
-use crate::check::liveness::Goal;
 use crate::protocols::group::{
     AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled,
 };
-use crate::world::node::Fsync;
-use crate::world::{State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
 use ringleader_core::ids::ReplicaId;
+use ringleader_world::check::liveness::Goal;
+use ringleader_world::node::Fsync;
+use ringleader_world::{State, World};
 
 /// A fourth replica joins a group of three, and then the first replica leaves.
 const JOIN_THEN_LEAVE: &[Change] = &[Change::Add(ReplicaId(3)), Change::Remove(ReplicaId(0))];

@@ -10,20 +10,18 @@
 mod changes;
 pub mod ladder;
 mod logs;
-#[doc(hidden)]
 pub mod timed;
 
 pub use crate::protocols::Entry;
 
-use crate::check::liveness::Goal;
 use crate::protocols::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
-use crate::world::node::Fsync;
-use crate::world::{Bounds, State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
+use ringleader_world::check::liveness::Goal;
+use ringleader_world::node::Fsync;
+use ringleader_world::{Bounds, State, World};
 
 /// Makes each fsync a separate step, with at most two pending per node.
-#[doc(hidden)]
-pub const OWN_STEP: Fsync = Fsync::OwnStep { pending_max: 2 };
+pub(crate) const OWN_STEP: Fsync = Fsync::OwnStep { pending_max: 2 };
 
 pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol {
@@ -263,7 +261,7 @@ const LED: Goal<GroupProtocol> =
 /// leader's whole log.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
-    let leads_well = |leader: &&&crate::world::node::Node<GroupProtocol>| {
+    let leads_well = |leader: &&&ringleader_world::node::Node<GroupProtocol>| {
         let machine = &leader.machine;
         let last = machine.log().last();
         machine.is_leader()

@@ -3,18 +3,17 @@
 use super::{
     CALM_ONE_ENTRY, CRASH, Entry, LATE_LEADER, LOST_WRITE, PERSIST, REPLACED, bounds, group,
 };
-use crate::check::liveness::Goal;
 use crate::protocols::group::{GroupProtocol, Members, Timed, a_majority_is_led, could_be_led};
-use crate::world::Bounds;
-use crate::world::clock::Clocks;
-use crate::world::node::Fsync;
 use ringleader_core::group::{AnnounceCommit, AtElection, Change, Drift, Lease, Timing};
 use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_world::Bounds;
+use ringleader_world::check::liveness::Goal;
+use ringleader_world::clock::Clocks;
+use ringleader_world::node::Fsync;
 
 /// Free-running clocks without pauses. One clock may be twice as fast as another, which corresponds
 /// to a drift of 1/3.
-#[doc(hidden)]
-pub const FREE: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
+pub(crate) const FREE: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
 /// Like `FREE`, but a leader that may read under its lease can be paused once.
 const PAUSED: Clocks = Clocks::Free { fastest: 2, pauses: 1, longest: 7 };
 /// Clocks that all run at the same rate, for models in which drift does not matter.
@@ -22,7 +21,6 @@ const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
 
 /// Returns timing rules with a lease of `span` ticks, which assumes a clock drift of at most
 /// `1 / of`.
-#[doc(hidden)]
 #[must_use]
 pub const fn lease(span: u64, of: u64) -> Timing {
     let drift = Drift { parts: 1, of };

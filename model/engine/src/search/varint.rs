@@ -1,15 +1,5 @@
 //! Compact state encoding: little-endian varints of seven bits per byte.
 
-/// A state that can be written as bytes and read back.
-pub trait Packed: Sized {
-    /// Appends the encoded state to `bytes`. Two states must have the same encoding if and only if
-    /// they are equal.
-    fn pack(&self, bytes: &mut Vec<u8>);
-    /// Decodes the output of [`Packed::pack`]. Returns `None` if the bytes are not a valid
-    /// encoding.
-    fn unpack(bytes: &[u8]) -> Option<Self>;
-}
-
 /// Appends a varint. A number below 128 takes one byte, and a number below 16,384 takes two.
 #[inline]
 pub fn put_number(bytes: &mut Vec<u8>, mut number: u32) {
