@@ -146,35 +146,12 @@ impl ReplicaSet {
             u8::try_from(next).ok().map(ReplicaId)
         })
     }
-
-    /// Returns the size of a majority of this set, so that any two subsets of that size intersect.
-    /// Raft uses [`Quorum`] instead.
-    #[must_use]
-    pub fn majority(self) -> u32 {
-        self.size() / 2 + 1
-    }
-
-    /// Returns whether this set contains a majority of the set `of`.
-    #[must_use]
-    pub fn is_majority_of(self, of: Self) -> bool {
-        Self(self.0 & of.0).size() >= of.majority()
-    }
 }
 
 impl FromIterator<ReplicaId> for ReplicaSet {
     fn from_iter<I: IntoIterator<Item = ReplicaId>>(ids: I) -> Self {
         ids.into_iter().fold(Self::default(), Self::with)
     }
-}
-
-/// The largest value that a majority of `members` has reached, given each member's value.
-///
-/// Returns `T::default()` for the empty set.
-pub fn reached_by_majority<T: Ord + Copy + Default>(
-    members: ReplicaSet,
-    value: impl Fn(ReplicaId) -> T,
-) -> T {
-    reached_by(members.majority() as usize, members, value)
 }
 
 /// The largest value that `needed` of the `members` have reached, or `T::default()` if there are fewer.
@@ -198,13 +175,6 @@ fn reached_by<T: Ord + Copy + Default>(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn majorities() {
-        for (size, majority) in [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)] {
-            assert_eq!(ReplicaSet::first(size).majority(), majority, "of {size}");
-        }
-    }
 
     /// `QUORUM-1`: two quorums intersect if their sizes add up to more than the size of the union
     /// of their configurations.
@@ -235,24 +205,11 @@ mod tests {
     }
 
     #[test]
-    fn any_two_majorities_share_a_member() {
-        for size in 1..=7_u8 {
-            let all = ReplicaSet::first(size);
-            let subsets = || (0..1_u64 << size).map(ReplicaSet);
-            for a in subsets().filter(|a| a.is_majority_of(all)) {
-                for b in subsets().filter(|b| b.is_majority_of(all)) {
-                    assert!(a.0 & b.0 != 0, "{a:?} and {b:?} of {size}");
-                }
-            }
-        }
-    }
-
-    #[test]
     fn strangers_do_not_make_a_majority() {
         let members = ReplicaSet::first(3);
         let votes: ReplicaSet = [ReplicaId(0), ReplicaId(7), ReplicaId(8)].into_iter().collect();
-        assert!(!votes.is_majority_of(members));
-        assert!(votes.with(ReplicaId(2)).is_majority_of(members));
+        assert!(!Quorum::Commit.is_met(votes, members));
+        assert!(Quorum::Commit.is_met(votes.with(ReplicaId(2)), members));
         assert!(!members.contains(ReplicaId(200)));
     }
 
@@ -269,16 +226,12 @@ mod tests {
 
     proptest::proptest! {
         /// Compares the result with a naive reference, which takes the largest of all values that a
-        /// majority has reached.
+        /// quorum has reached.
         #[test]
-        fn a_majority_has_reached_it_and_nothing_larger(values in proptest::collection::vec(0_u8..5, 1..9)) {
+        fn a_quorum_has_reached_it_and_nothing_larger(values in proptest::collection::vec(0_u8..5, 1..9)) {
             let size = u8::try_from(values.len()).unwrap();
             let members = ReplicaSet::first(size);
             let at_least = |bound: u8| values.iter().filter(|&&value| value >= bound).count();
-            let majority = members.majority() as usize;
-            let expected = values.iter().copied().filter(|&it| at_least(it) >= majority).max();
-            let reached = reached_by_majority(members, |id| values[usize::from(id.0)]);
-            assert_eq!(Some(reached), expected);
             for quorum in [Quorum::Election, Quorum::Commit] {
                 let is_reached = |&bound: &u8| quorum.is_met_by_count(at_least(bound), values.len());
                 let reached = quorum.reached(members, |id| values[usize::from(id.0)]);

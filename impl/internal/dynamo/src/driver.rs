@@ -5,7 +5,7 @@ use crate::Error;
 use crate::packet::Packets;
 use crate::storage::JournaledView;
 use ringleader_protocols::dynamo::{
-    Answer, Config, Envelope, Failure, Input, Layout, Message, Output, Peer, Request, Timer, mix,
+    Config, Envelope, Failure, Input, Layout, Message, Output, Peer, Request, Success, Timer, mix,
 };
 use ringleader_protocols::host::NodeId;
 use ringleader_storage::engine::Engine;
@@ -51,7 +51,7 @@ pub struct Driver {
     peer: Peer,
     storage: JournaledView,
     packets: Packets,
-    answers: Vec<(u64, Result<Answer, Failure>)>,
+    answers: Vec<(u64, Result<Success, Failure>)>,
     /// Inputs to run now, with their sizes.
     ready: VecDeque<(Input, usize)>,
     /// Inputs that need data from the disk, or room in the store.
@@ -254,7 +254,7 @@ impl Driver {
     }
 
     /// Takes the results of the requests that have ended.
-    pub fn take_answers(&mut self) -> Vec<(u64, Result<Answer, Failure>)> {
+    pub fn take_answers(&mut self) -> Vec<(u64, Result<Success, Failure>)> {
         std::mem::take(&mut self.answers)
     }
 

@@ -9,7 +9,7 @@ use ringleader_config::Config;
 use ringleader_dynamo::{Driver, Error, TICK, codec};
 use ringleader_node::{Journal, JournalError, LocalBoxFuture};
 use ringleader_protocols::dynamo::{
-    self, Answer, Area, Failure, Key, Layout, Object, Progress, Request,
+    self, Area, Failure, Key, Layout, Object, Progress, Request, Success,
 };
 use ringleader_protocols::host::NodeId;
 use ringleader_storage::store::Store;
@@ -40,7 +40,7 @@ pub(super) struct Local {
     node: Node,
     store: Store,
     pub(super) driver: RefCell<Driver>,
-    waiting: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, Failure>>>>,
+    waiting: RefCell<BTreeMap<u64, oneshot::Sender<Result<Success, Failure>>>>,
     requests: Cell<u64>,
     /// Whether the node has asked the control plane for the layout since it started.
     pub(super) has_asked: Cell<bool>,
@@ -140,7 +140,7 @@ impl Local {
     }
 
     /// Coordinates a request. Returns `None` if the driver has stopped.
-    pub(super) async fn request(&self, request: Request) -> Option<Result<Answer, Failure>> {
+    pub(super) async fn request(&self, request: Request) -> Option<Result<Success, Failure>> {
         let (sender, answer) = oneshot::channel();
         let number = self.requests.replace(self.requests.get() + 1);
         self.waiting.borrow_mut().insert(number, sender);

@@ -4,7 +4,7 @@
 use crate::random::Random;
 use ringleader_dynamo::Driver;
 use ringleader_protocols::dynamo::{
-    Answer, Area, Config, Failure, Key, Layout, Member, Object, Request,
+    Area, Config, Failure, Key, Layout, Member, Object, Request, Success,
 };
 use ringleader_protocols::host::NodeId;
 use ringleader_storage::disk::{Disk, SimulatedDisk};
@@ -38,7 +38,7 @@ pub(super) struct Cluster {
     sent: u64,
     /// Whether faults are on. If so, packets are lost, duplicated and delayed, and disks are slow.
     pub(super) is_faulty: bool,
-    pub(super) answers: Vec<(u64, Result<Answer, Failure>)>,
+    pub(super) answers: Vec<(u64, Result<Success, Failure>)>,
     memory_bytes: usize,
 }
 

@@ -5,7 +5,7 @@
 use super::cluster::{Cluster, SECOND, TOMBSTONE_GRACE, index, member};
 use lincheck::{Budget, Cell, CellAction, Operation, Token, Verdict};
 use ringleader_protocols::dynamo::{
-    Action, Answer, Blob, Conflicts, Context, Failure, Key, Layout, Object, Request, Ring, Table,
+    Action, Blob, Conflicts, Context, Failure, Key, Layout, Object, Request, Ring, Success, Table,
 };
 use ringleader_protocols::host::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -208,7 +208,7 @@ impl Run {
         );
     }
 
-    fn end(&mut self, at: usize, result: Result<&Answer, &Failure>) -> Result<(), String> {
+    fn end(&mut self, at: usize, result: Result<&Success, &Failure>) -> Result<(), String> {
         let (client, now) = (&mut self.clients[at], self.cluster.now);
         let Some((number, action, began)) = client.open.take() else { return Ok(()) };
         let found = result.map(|answer| values(&answer.object)).unwrap_or_default();

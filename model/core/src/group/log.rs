@@ -188,7 +188,7 @@ impl<C: Clone> Log<C> {
     ///
     /// If there is no entry at `index`.
     #[must_use]
-    pub fn run_start(&self, index: LogIndex) -> LogIndex {
+    pub(crate) fn run_start(&self, index: LogIndex) -> LogIndex {
         self.run_at(index).first
     }
 
@@ -250,7 +250,7 @@ impl<C: Clone> Log<C> {
 
     /// How many configurations follow `after`.
     #[must_use]
-    pub fn configurations_after(&self, after: LogIndex) -> usize {
+    pub(crate) fn configurations_after(&self, after: LogIndex) -> usize {
         self.members.len() - self.members.partition_point(|(index, _)| *index <= after)
     }
 

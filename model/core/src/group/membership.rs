@@ -190,12 +190,6 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         takes_part && !self.is_log_replica()
     }
 
-    /// Returns the replica that this leader is adding. This is an alias of [`Group::learner`].
-    #[must_use]
-    pub fn newcomer(&self) -> Option<ReplicaId> {
-        self.learner()
-    }
-
     /// The replica that this leader is adding: it receives the log but does not vote yet.
     #[must_use]
     pub fn learner(&self) -> Option<ReplicaId> {

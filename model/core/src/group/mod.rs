@@ -21,7 +21,7 @@
 //!   answered by [`Message::NewerTerm`].
 //! * Read-index rounds are their own pair of messages, and answered without waiting for a disk.
 //!
-//! Client sessions ([`session`]) are computed from the applied state and are not part of this state
+//! Client sessions are computed from the applied state and are not part of this state
 //! machine. A deposed leader answers *unknown* to every write whose outcome it does not know.
 //!
 //! Invariants (checked by [`invariant`], in the model and in the server's debug build):
@@ -57,11 +57,8 @@ mod pre_vote;
 mod read_index;
 mod repair;
 mod replication;
-// Public only for the check that this implementation refines the proved protocol. The module is not
-// part of the stable interface.
-#[doc(hidden)]
+#[cfg(any(test, feature = "script"))]
 pub mod script;
-pub mod session;
 mod snapshot;
 mod snapshot_sender;
 mod symmetry;

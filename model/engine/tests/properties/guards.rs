@@ -183,6 +183,6 @@ fn a_panic_is_an_error_of_its_model_alone() {
     let report = std::fs::read_to_string(&path).unwrap();
     std::fs::remove_file(path).unwrap();
     assert_eq!(code, std::process::ExitCode::from(101));
-    assert!(report.contains(r#"tests="2" failures="0" errors="1""#), "{report}");
+    assert!(report.contains(r#"tests="2" skipped="0" errors="1" failures="0""#), "{report}");
     assert!(report.contains(r#"<error message="error: the model panicked: oops"/>"#), "{report}");
 }

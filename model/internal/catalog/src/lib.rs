@@ -13,23 +13,17 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`world`] | Client histories, and their guarantees. |
 //! | [`protocols`] | An adapter and a catalog of models for each of Ringleader's protocols. |
 //! | [`models`] | All models in one list, by tier. |
 //! | [`mutation`] | Mutation testing: builds the workspace with one rule broken. |
 #![forbid(unsafe_code)]
 #![cfg_attr(
     test,
-    expect(
-        dead_code,
-        unused_imports,
-        reason = "unit tests leave out the list of all models and the command line"
-    )
+    expect(dead_code, reason = "unit tests leave out the list of all models and the command line")
 )]
 
 pub mod mutation;
 pub mod protocols;
-pub mod world;
 
 // This module instantiates both engines for every protocol, which takes minutes to compile.
 // Unit tests do not need it.

@@ -13,12 +13,9 @@
 //! * `BACKUP-2` with each write, a restore holds all earlier writes of that item;
 //! * `BACKUP-3` a restore holds exactly the journaled writes up to its time, also those that are applied later.
 
-#[doc(hidden)]
 pub mod common_time;
 pub mod deletion;
-#[doc(hidden)]
 pub mod restore;
-#[doc(hidden)]
 pub mod retention;
 
 /// The clock that timestamps the writes of one group, in milliseconds since 1970. Both halves of a

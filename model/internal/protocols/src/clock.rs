@@ -28,14 +28,12 @@
 //! All times are in milliseconds. `now` is a reading of the monotonic clock, and adding an *offset*
 //! to it gives a time since 1970. `shown` is the offset that corresponds to the machines' clocks.
 
-#[doc(hidden)]
 pub mod votes;
 
 /// Two times agree if they differ by no more than this.
 pub const SKEW_MAX_MS: u64 = 5_000;
 
 /// A stored time is wrong if it is further ahead of the clock than this.
-#[doc(hidden)]
 pub const AHEAD_MAX_MS: u64 = 60_000;
 
 /// The minimum time that a step must last before timestamps follow it.

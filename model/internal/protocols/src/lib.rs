@@ -7,6 +7,7 @@
 //! | [`keyspace`] | Which partition owns a key, and how a partition splits |
 //! | [`load`] | When and where a partition should split |
 //! | [`resend`] | Retries that take effect once |
+//! | [`raft_session`] | The client sessions of the Raft dissertation. The server uses [`resend`] instead |
 //! | [`routing`] | A router's maps, and what it does after each answer and failure |
 //! | [`transaction`] | Two-phase commit across groups |
 //! | [`changes`] | Change records, for streams and global indexes |
@@ -47,6 +48,7 @@ pub mod host;
 pub mod keyspace;
 pub mod leaderless;
 pub mod load;
+pub mod raft_session;
 pub mod recovery;
 pub mod resend;
 pub mod routing;

@@ -6,7 +6,7 @@
 //! key. A router's [`Delivery`] resends to the same group until that group answers, so sessions
 //! need not move with their keys.
 //!
-//! Unlike in [`ringleader_core::group::session`], a session is not opened by a log entry, because a router
+//! Unlike in [`crate::raft_session`], a session is not opened by a log entry, because a router
 //! talks to thousands of groups and cannot afford a round trip to each. When a group's session
 //! table is full, the group evicts the session with the lowest command number and raises its
 //! *floor* to that number. It then refuses any command of an unknown session whose number is at or

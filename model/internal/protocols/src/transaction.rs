@@ -20,7 +20,7 @@
 //! This example commits a transaction with two parts, which are in different groups:
 //!
 //! ```
-//! use crate::transaction::{Coordinator, Decision::Commit, Parts, Step};
+//! use ringleader_protocols::transaction::{Coordinator, Decision::Commit, Parts, Step};
 //!
 //! let (primary, second) = (Parts::from_iter([0]), Parts::from_iter([1]));
 //! let mut coordinator = Coordinator::begin(2);

@@ -17,11 +17,12 @@ use crate::search::{Finite, Subject, explore, walk};
 use anyhow::{Context, Result, ensure};
 use ringleader_database_models::pins;
 use ringleader_database_models::resend::{
-    Action, Answer, CATALOG, GroupReply, Resending, Sent, State, Told,
+    Action, CATALOG, GroupReply, Resending, Sent, State, Told,
 };
 use ringleader_engine::Model;
 use ringleader_engine::search::random::Random;
 use ringleader_proof::{Protocol, Structure};
+use ringleader_protocols::resend::{Failure, Verdict};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 

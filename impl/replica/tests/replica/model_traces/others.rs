@@ -2,7 +2,8 @@
 //! Messages and durable states are encoded and decoded on the way.
 
 use super::{RUNS, STEPS, bytes};
-use ringleader_catalog::protocols::{Entry, quorum};
+use ringleader_catalog::protocols::Entry;
+use ringleader_catalog::protocols::quorum::catalog;
 use ringleader_core::ids::Tick;
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_protocols::leaderless::quorum::{self, Quorum};
@@ -85,7 +86,7 @@ where
 #[test]
 fn the_register_with_n_copies() {
     use quorum::Request::{Read, Write};
-    let all = [quorum::catalog::quick(), quorum::catalog::standard(), quorum::catalog::refuted()];
+    let all = [catalog::quick(), catalog::standard(), catalog::refuted()];
     for entry in all.iter().flatten() {
         again::<_, Quorum<Value>>(entry, |request| match request {
             Write { value, w, order } => Write { value: value.into(), w, order },

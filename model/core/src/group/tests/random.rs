@@ -16,22 +16,16 @@ use crate::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use crate::quorum::ReplicaSet;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
 const STEPS: usize = 3_000;
 
-/// `SplitMix64` (Steele, Lea, Flood 2014).
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
     fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() % bound as u64).unwrap()
+        usize::try_from(self.0.next_u64() % bound as u64).unwrap()
     }
 
     fn one_in(&mut self, chances: usize) -> bool {
@@ -105,7 +99,7 @@ impl Run {
     fn new(seed: u64, replicas: u8) -> Self {
         let config = options(seed, replicas);
         Self {
-            random: Random(seed),
+            random: Random(SplitMix64::seed_from_u64(seed)),
             world: World::new(&config),
             voters: config.voters,
             cut_off: None,
@@ -125,7 +119,7 @@ impl Run {
         let id = ReplicaId(u8::try_from(self.random.below(self.world.nodes.len())).unwrap());
         let on_the_way = self.world.network.len();
         for id in self.voters.iter() {
-            let ticks = 1 + self.random.next() % 2;
+            let ticks = 1 + self.random.0.next_u64() % 2;
             self.world.pass(id, ticks);
         }
         match self.random.below(100) {

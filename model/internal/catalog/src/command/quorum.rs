@@ -1,8 +1,8 @@
 //! `model quorum`: the strongest guarantee of every (N, R, W) and mode.
 
 use super::output::{grouped, remark, say};
+use crate::protocols::quorum::guarantees::Guarantee;
 use crate::protocols::quorum::table::{Cell, Clients, Explored, Outcome, cells, markdown};
-use crate::world::guarantees::Guarantee;
 use anyhow::{Result, ensure};
 use clap::Args;
 use ringleader_protocols::leaderless::quorum::Placement;

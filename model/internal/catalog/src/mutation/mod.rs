@@ -59,7 +59,7 @@ pub(crate) struct ServerSeeds {
 /// client history. The fault harness reads the same TOML table, including its additional key
 /// `partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(crate) struct InCluster {
+pub struct InCluster {
     /// The name of the client workload, as `jepsen list` prints it.
     pub workload: String,
     /// The faults to inject in turn, in the syntax of `jepsen run --faults`.

@@ -33,12 +33,11 @@ pub(crate) struct ScratchWorkspace {
 pub(super) type Changes = BTreeMap<PathBuf, String>;
 
 /// The parts of a workspace that cargo needs to build it.
-const PARTS: [&str; 12] = [
+const PARTS: [&str; 11] = [
     "model",
     "impl",
     "linearizability",
     "jepsen-harness",
-    "released",
     "tests",
     "tooling",
     "Cargo.toml",
@@ -49,17 +48,6 @@ const PARTS: [&str; 12] = [
 ];
 
 impl ScratchWorkspace {
-    /// Makes the copy, or brings it up to date.
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read or written.
-    pub fn open(root: &Path) -> Result<Self> {
-        let scratch_workspace = Self::of(root);
-        scratch_workspace.restore()?;
-        Ok(scratch_workspace)
-    }
-
     /// Computes the paths of a workspace's copy, without writing anything.
     pub(super) fn of(root: &Path) -> Self {
         let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
@@ -72,40 +60,6 @@ impl ScratchWorkspace {
         let checkout_target = root.join(target);
         let manifests = with_own_version(&root).unwrap_or_default();
         Self { root, directory: checkout_target.join("mutants"), checkout_target, manifests }
-    }
-
-    /// Undoes every change.
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read or written.
-    pub fn restore(&self) -> Result<()> {
-        self.write(Changes::new())
-    }
-
-    /// Applies this mutant to the copy, and undoes any other change.
-    ///
-    /// # Errors
-    ///
-    /// If the mutant does not apply, or a file cannot be read or written.
-    pub(crate) fn plant(&self, mutant: &Mutant) -> Result<()> {
-        self.write(self.patch(mutant)?)
-    }
-
-    /// Inserts into the copy as many of these mutants as one build can hold, and returns their
-    /// numbers, which are their 1-based positions in `mutants`. A program built from the copy runs
-    /// the mutant whose number is in [`SWITCH`].
-    ///
-    /// # Errors
-    ///
-    /// If a mutant does not apply, or a file cannot be read or written.
-    pub(crate) fn plant_together(&self, mutants: &[Mutant]) -> Result<BTreeSet<usize>> {
-        for mutant in mutants {
-            self.patch(mutant)?;
-        }
-        let numbered = mutants.iter().enumerate().map(|(at, it)| ((at + 1).to_string(), it));
-        let branches = self.plant_switched(Changes::new(), numbered)?;
-        Ok(branches.iter().filter_map(|(_, branch)| branch.label.parse().ok()).collect())
     }
 
     /// Returns the one file that a mutant changes, with the change.
@@ -146,27 +100,6 @@ impl ScratchWorkspace {
         Ok(planted)
     }
 
-    /// Builds a binary of the copy, with cargo's progress on standard error.
-    ///
-    /// # Errors
-    ///
-    /// If cargo cannot be started, or does not build it.
-    pub fn build(&self, package: &str, binary: &str) -> Result<PathBuf> {
-        self.run_cargo(&["build", "--package", package, "--bin", binary])?;
-        Ok(self.program(binary))
-    }
-
-    /// Runs a test in the copy, with the mutant of the given number, if any. Returns whether the
-    /// test passed.
-    ///
-    /// # Errors
-    ///
-    /// If cargo cannot be started, the test does not build, or there is no such test.
-    pub fn passes(&self, test: &Test, mutant: Option<usize>) -> Result<bool> {
-        self.run_cargo(&[&test.cargo_arguments()[..], &["--no-run"]].concat())?;
-        self.run_test(test, &mutant.map(|it| it.to_string()).unwrap_or_default())
-    }
-
     /// Runs a test that is built already, with this value of [`SWITCH`]. Returns whether the test passed.
     pub(super) fn run_test(&self, test: &Test, label: &str) -> Result<bool> {
         let mut command = self.cargo(&test.cargo_arguments());
@@ -175,11 +108,6 @@ impl ScratchWorkspace {
         let said = String::from_utf8_lossy(&output.stdout);
         ensure!(said.contains("running 1 test"), "{} has no test {}", test.target, test.name);
         Ok(output.status.success())
-    }
-
-    /// Returns the path at which cargo leaves a program of the copy.
-    pub(super) fn program(&self, name: &str) -> PathBuf {
-        self.program_of("debug", name)
     }
 
     /// Returns the path at which cargo leaves a program of the copy that is built with this
@@ -205,14 +133,6 @@ impl ScratchWorkspace {
 
     pub(super) fn copy(&self) -> PathBuf {
         self.directory.join("workspace")
-    }
-
-    /// Runs cargo in the copy, with its progress on standard error.
-    fn run_cargo(&self, arguments: &[&str]) -> Result<()> {
-        let status = self.cargo(arguments).stdout(Stdio::null()).status();
-        let has_built = status.context("cannot start cargo")?.success();
-        ensure!(has_built, "cargo {} fails in {}", arguments.join(" "), self.copy().display());
-        Ok(())
     }
 
     /// Returns the text of a file after these changes.

@@ -11,6 +11,7 @@
 
 pub(crate) mod entry;
 pub mod group;
+pub mod history;
 pub mod quorum;
 pub(crate) mod served_split;
 mod wording;

@@ -2,10 +2,10 @@
 //! that must fail do fail.
 
 use ringleader_catalog::protocols::quorum;
+use ringleader_catalog::protocols::quorum::guarantees::Guarantee;
 use ringleader_catalog::protocols::quorum::table::{
     Cell, Clients, Explored, Mode, cells, markdown,
 };
-use ringleader_catalog::world::guarantees::Guarantee;
 use ringleader_engine::check::{Listed, Options, Verdict};
 use ringleader_protocols::leaderless::quorum::Placement;
 

@@ -12,8 +12,8 @@ use super::observed::Event;
 use super::scenario::{Change, Kind, Recovery, Scenario};
 use faults::Slow;
 use ringleader_protocols::dynamo::{
-    Action, Answer, Area, Blob, Config, Conflicts, Context, Envelope, Guarantee, Input, Key,
-    Layout, Member, MemoryStorage, Message, Object, Output, Peer, Record, Request, Timer,
+    Action, Area, Blob, Config, Conflicts, Context, Envelope, Guarantee, Input, Key, Layout,
+    Member, MemoryStorage, Message, Object, Output, Peer, Record, Request, Success, Timer,
 };
 use ringleader_protocols::host::NodeId;
 use rustc_hash::FxBuildHasher;
@@ -275,7 +275,7 @@ impl World {
         self.step(scenario, call.via, &Input::Request(number as u64, request));
     }
 
-    fn answer(&mut self, scenario: &Scenario, number: usize, answer: Option<Answer>) {
+    fn answer(&mut self, scenario: &Scenario, number: usize, answer: Option<Success>) {
         let Some(&call) = scenario.calls.get(number) else { return };
         self.history.end(number, call, answer.as_ref().map(|it| values(&it.object)));
         let Some(answer) = answer else { return };

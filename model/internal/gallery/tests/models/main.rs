@@ -32,7 +32,7 @@ fn each_model_holds_or_finds_its_published_bug() {
     let said = gallery(&directory, "check --threads 1 --junit report.xml", 0);
     assert!(said.contains("9 models             as expected"), "{said}");
     let report = std::fs::read_to_string(directory.path().join("report.xml")).unwrap();
-    assert!(report.contains("tests=\"9\" failures=\"0\""), "{report}");
+    assert!(report.contains("tests=\"9\" skipped=\"0\" errors=\"0\" failures=\"0\""), "{report}");
     for (model, end) in [
         ("2pc-blocks", "the run may stop after 3 steps: NON-BLOCKING"),
         ("chord", "after 11 steps: ONE-RING"),

@@ -41,9 +41,6 @@ struct Peer {
     has_acknowledged: bool,
 }
 
-#[doc(hidden)]
-pub use ServerSet as Fleet;
-
 /// One server's view of all admission servers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerSet {

@@ -73,14 +73,12 @@ impl ChangeLog {
 
     /// Skips the sequence numbers below `first`, because indexes and readers may have seen them in
     /// records that were lost.
-    #[doc(hidden)]
     pub fn skip_to(&mut self, first: u64) {
         self.next = self.next.max(first);
     }
 
     /// Moves the log's time back to `now_unix_ms`. Call this after a wrong clock has put the time
     /// ahead and the records have been re-timestamped.
-    #[doc(hidden)]
     pub fn reset_time(&mut self, now_unix_ms: u64) {
         self.unix_ms = self.unix_ms.min(now_unix_ms);
     }

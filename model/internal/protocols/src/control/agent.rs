@@ -99,14 +99,12 @@ impl Agent {
     }
 
     /// Notes the node's free space.
-    #[doc(hidden)]
     pub fn set_room(&mut self, room: Room) {
         self.room = room;
     }
 
     /// Marks the node as busy until its load is set again, so that rebalancing moves no leader to
     /// it.
-    #[doc(hidden)]
     pub fn decline_leaders(&mut self) {
         self.load_percent = self.load_percent.max(super::balance::BUSY);
     }

@@ -137,7 +137,6 @@ impl GroupHealth {
     }
 }
 
-#[doc(hidden)]
 impl Planner {
     /// Returns the health of every group that holds data. It is based on the last reports, which
     /// may be seconds old.

@@ -51,7 +51,6 @@ impl Planner {
     /// Sets the number of replicas for all groups. The planner does not persist the number, so the
     /// caller must derive it from [`Planner::state`]. That way a deposed planner cannot act on an
     /// outdated number (`CONTROL-1`).
-    #[doc(hidden)]
     pub fn set_copies(&mut self, copies: Copies) {
         if core::mem::replace(&mut self.copies, copies) != copies {
             self.wake_all();
@@ -59,7 +58,6 @@ impl Planner {
     }
 
     /// The last value of [`Planner::set_copies`].
-    #[doc(hidden)]
     #[must_use]
     pub fn copies(&self) -> Copies {
         self.copies

@@ -64,11 +64,8 @@ mod step;
 mod view;
 
 pub use agent::Agent;
-#[doc(hidden)]
 pub use census::{GroupHealth, MemberHealth};
-#[doc(hidden)]
 pub use copies::Copies;
-#[doc(hidden)]
 pub use disks::Room;
 pub use fork::child_peer_list;
 pub use node_table::Health;
@@ -81,10 +78,6 @@ pub use state::{
 };
 pub use step::{Orders, Step};
 pub use view::{NodeView, Overview, PartitionView, ReplicaView, Route};
-
-// The released names.
-#[doc(hidden)]
-pub use self::{RangeReport as Holding, child_peer_list as child_roster};
 
 use ringleader_core::ids::Tick;
 use ringleader_core::quorum::ReplicaSet;

@@ -182,7 +182,6 @@ pub struct NodeReport {
     pub gone: Vec<GroupId>,
     /// The node's free space. It is sent separately from the report, because the report's wire
     /// format cannot be extended.
-    #[doc(hidden)]
     #[cfg_attr(feature = "serde", serde(skip))]
     pub room: Room,
 }

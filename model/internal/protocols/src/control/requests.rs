@@ -213,7 +213,6 @@ impl Planner {
 impl Planner {
     /// Forces an update, so that the revision advances and is newer than everything that has
     /// happened so far.
-    #[doc(hidden)]
     pub fn advance(&mut self) {
         self.write(Record::Counters(self.state.counters));
     }

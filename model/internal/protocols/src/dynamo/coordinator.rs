@@ -11,7 +11,7 @@
 //! Every phase can be repeated safely. During a ring change it needs its quorum in both rings.
 
 use super::blob::Blob;
-use super::message::{Action, Answer, Failure, Message, Output, Request};
+use super::message::{Action, Failure, Message, Output, Request, Success};
 use super::object::{Context, Object, Stamp};
 use super::peer::{Io, Peer};
 use super::table::{Conflicts, Guarantee, Table};
@@ -161,7 +161,7 @@ impl Operation {
                 self.targets.iter().filter(|it| it.replied && it.hint_for.is_some() == fallback);
             u8::try_from(replied.count()).unwrap_or(u8::MAX)
         };
-        let answer = Answer { object, context, owners: replied(false), fallbacks: replied(true) };
+        let answer = Success { object, context, owners: replied(false), fallbacks: replied(true) };
         io.outputs.push(Output::Answer(number, Ok(answer)));
     }
 

@@ -34,7 +34,6 @@ impl Layout {
     /// Returns the next layout like [`Layout::reconcile`], for a cluster in which some active or
     /// draining nodes are `absent`. A node that is not in the layout is added only once it reports
     /// that it holds no data.
-    #[doc(hidden)]
     #[must_use]
     pub fn heal(
         &self,
@@ -89,7 +88,6 @@ impl Layout {
     }
 
     /// Returns whether every key that these nodes own has at least one other owner.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_other_copies(&self, nodes: &[NodeId]) -> bool {
         self.survives(nodes, |table| table.n.into())
@@ -117,7 +115,6 @@ impl Layout {
 impl Peer {
     /// Returns whether this node was given up: it still holds keys, but its layout does not list
     /// it.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_given_up(&self) -> bool {
         let holds_keys = !self.trees.0.is_empty() || self.counters.hint_bytes > 0;

@@ -51,7 +51,7 @@ impl Request {
 /// The result of a request that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct Answer {
+pub struct Success {
     /// The object that a read found. It is empty for a write.
     pub object: Object,
     /// The versions that the client has now seen, to be passed with its next request.
@@ -205,5 +205,5 @@ pub enum Output {
         when_durable: bool,
     },
     /// Answer the request with this number.
-    Answer(u64, Result<Answer, Failure>),
+    Answer(u64, Result<Success, Failure>),
 }

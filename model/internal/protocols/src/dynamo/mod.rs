@@ -10,7 +10,7 @@
 //! 3. The coordinator sends [`Message::Store`] to the owners. Each owner merges the object into its
 //!    own copy, and replies once that is durable. In a sloppy quorum, a fallback node stores a hint
 //!    in place of an owner that does not respond.
-//! 4. After W replies the client gets its [`Answer`].
+//! 4. After W replies the client gets its [`Success`].
 //! 5. The other owners catch up by hinted handoff, read repair or anti-entropy.
 //!
 //! A get sends [`Message::Fetch`] instead, joins R replies, and then repairs the replicas that were stale.
@@ -63,7 +63,7 @@ pub use blob::{Blob, mix};
 pub use gossip::Gossip;
 pub use layout::{Layout, Progress};
 pub use merkle::Span;
-pub use message::{Action, Answer, Envelope, Failure, Input, Message, Output, Request, Timer};
+pub use message::{Action, Envelope, Failure, Input, Message, Output, Request, Success, Timer};
 pub use object::{Context, Object, Stamp};
 pub use peer::{Config, Peer};
 pub use ring::{Member, Ring, SLOTS};

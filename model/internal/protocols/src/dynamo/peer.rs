@@ -367,7 +367,6 @@ impl Peer {
 
     /// Restarts the numbering of messages at 1, which keeps a model with endless retries finite.
     /// Call this only when no reply is awaited or in transit.
-    #[doc(hidden)]
     pub fn reset_ids(&mut self) {
         self.last_id = 0;
     }

@@ -2,7 +2,7 @@
 //!
 //! A token owns the slots after the previous token, up to and including its own. Slots are also the
 //! leaves of the Merkle trees, so no leaf is split between owners. The preference lists are the
-//! same as those of [`TokenRing`](crate::keyspace::ring::TokenRing), but are computed without
+//! same as those of `keyspace::ring::TokenRing`, but are computed without
 //! visiting every token.
 //!
 //! Tokens are not placed at random. For each new token, a few candidate positions are tried, and

@@ -112,13 +112,6 @@ impl Membership {
         Ok(())
     }
 
-    /// Returns the initial membership of the invited replica `member`, if this replica is its
-    /// sponsor.
-    #[must_use]
-    pub fn for_invited(&self, member: MemberId) -> Option<Self> {
-        self.view.for_invited(member).map(Self::from)
-    }
-
     /// Starts this replica's departure for a client's `DeleteTable`. Returns false, and does
     /// nothing, while this region is removing another replica. If this region left now, no region
     /// would finish that removal.

@@ -28,7 +28,6 @@
 //! * `GLOBAL-12` a comparison of [versions](Version) undoes no write, and gives a region that was
 //!   rolled back everything that the other regions hold.
 
-#[doc(hidden)]
 pub mod coordinator;
 mod membership;
 mod outbox;
@@ -40,7 +39,8 @@ pub use membership::{Fate, Guard, MEMBERS_MAX, Membership, Obstacle, Removal};
 pub use outbox::{Link, Outbox, Pass, Receipt};
 pub use round::{Progress, Round};
 pub use version::Version;
-pub use view::{Member, MemberId, Roll, State, View};
+pub(crate) use view::Roll;
+pub use view::{Member, MemberId, State, View};
 
 /// The timestamp that orders the writes of one item. The default value stands for an item without a
 /// stored stamp, and is lower than every real stamp.

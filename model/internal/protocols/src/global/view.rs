@@ -43,7 +43,7 @@ pub struct Member {
 }
 
 /// Every replica that the table has ever had, each with whether it has been removed.
-pub type Roll = BTreeMap<MemberId, bool>;
+pub(crate) type Roll = BTreeMap<MemberId, bool>;
 
 /// One replica's knowledge of all replicas of its table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -102,7 +102,7 @@ impl View {
 
     /// Returns the initial view of the invited replica `member`, if this replica is its sponsor.
     #[must_use]
-    pub fn for_invited(&self, member: MemberId) -> Option<Self> {
+    pub(crate) fn for_invited(&self, member: MemberId) -> Option<Self> {
         self.members
             .get(&member)
             .filter(|it| it.state == State::Invited && it.sponsor == self.own)?;
@@ -131,7 +131,7 @@ impl View {
     /// Returns whether `member` should have a table. If so, and its region answers a request made
     /// under this view by saying that it has none, the replica is removed.
     #[must_use]
-    pub fn expects_table(&self, member: MemberId) -> bool {
+    pub(crate) fn expects_table(&self, member: MemberId) -> bool {
         self.members
             .get(&member)
             .is_some_and(|it| it.state > State::Invited || self.is_in_charge_of(it))
@@ -153,7 +153,7 @@ impl View {
     /// view itself. All regions learn of the activation from the new replica, so none lists it as
     /// active before it accepts writes.
     #[must_use]
-    pub fn activating(&self, member: MemberId) -> Self {
+    pub(crate) fn activating(&self, member: MemberId) -> Self {
         let mut view = self.clone();
         view.advance(member, State::Active);
         view
@@ -161,7 +161,7 @@ impl View {
 
     /// Whether this replica was invited, and is active now.
     #[must_use]
-    pub fn was_activated(&self) -> bool {
+    pub(crate) fn was_activated(&self) -> bool {
         let own = self.members.get(&self.own);
         own.is_some_and(|it| it.sponsor != self.own && it.state == State::Active)
     }
@@ -211,13 +211,6 @@ impl View {
         let is_last = self.staying().next().is_none();
         (self.state(self.own) == State::Leaving && !is_sponsor && (is_last || successor.is_some()))
             .then_some(Removal::Depart(successor))
-    }
-
-    /// Returns whether this replica may end now, that is, whether it has a
-    /// [departure](Self::departure).
-    #[must_use]
-    pub fn may_delete(&self, progress: &Progress) -> bool {
-        self.departure(progress).is_some()
     }
 
     /// Whether the table is no longer global.

@@ -93,7 +93,6 @@ impl Era {
 
 impl Mark {
     /// The era of a cluster's mark.
-    #[doc(hidden)]
     #[must_use]
     pub const fn era(self) -> Era {
         Era(self.epoch)

@@ -15,21 +15,12 @@
 //! include it. The code in this module holds no items and does no I/O. The `Host` of
 //! `ringleader-replica` drives it.
 
-#[doc(hidden)]
-pub mod replica_health;
-// Public only for embedded clusters and their model. The module is not part of the stable
-// interface.
-#[doc(hidden)]
+pub mod data_loss;
 pub mod member_table;
 mod peer_list;
 mod registry;
+pub mod replica_health;
 pub mod sleep;
-// Public only for the node and its model. The module is not part of the stable interface.
-#[doc(hidden)]
-pub mod data_loss;
 
 pub use peer_list::{GroupId, InitialConfig, Member, NodeId, PeerId, PeerList};
 pub use registry::{Admission, AssignRefusal, Assigned, Origin, Record, Registered, Registry};
-
-#[doc(hidden)]
-pub use self::{InitialConfig as Birth, PeerId as Seat, PeerList as Roster};

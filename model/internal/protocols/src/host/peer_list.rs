@@ -110,13 +110,6 @@ impl Member {
         PeerId::new(self.slot, self.serial)
     }
 
-    /// The released name of [`Self::peer_id`].
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn seat(self) -> PeerId {
-        self.peer_id()
-    }
-
     /// Returns whether the member's slot is in the range for log replicas. This does not apply to a
     /// member with serial number 0, whose kind is set in the configuration instead.
     #[must_use]
@@ -156,7 +149,7 @@ impl PeerList {
 
     /// Returns this peer list with the initial configuration of a home group added.
     #[must_use]
-    pub fn with_founders(self, founders: Membership) -> Self {
+    pub(crate) fn with_founders(self, founders: Membership) -> Self {
         Self { founders, ..self }
     }
 

@@ -246,7 +246,6 @@ impl Registry {
     /// Recreates a group whose state is lost, with this node as its only member. The new replica
     /// replaces any existing one, and uses `version` as both its peer list version and its serial
     /// number. Returns false if this was already done.
-    #[doc(hidden)]
     pub fn recreate(&mut self, group: GroupId, version: u64) -> bool {
         if self.groups.get(&group).is_some_and(|it| it.serial() >= version) {
             return false;

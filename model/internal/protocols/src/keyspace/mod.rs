@@ -4,13 +4,13 @@
 //! replication group. Its [`Descriptor`] says which tokens it owns and how a split divides them. A
 //! partition refuses a request for a token that it does not own, and names its children. So a stale
 //! cache in a router ([`Owners`]) can cause a redirect, but never a wrong answer. [`crate::host`]
-//! starts and moves the replicas. [`ring`] places tokens on nodes.
+//! starts and moves the replicas. `ring` places tokens on nodes.
 //!
 //! This example splits a partition, and shows how a router learns of the split:
 //!
 //! ```
-//! use crate::host::GroupId;
-//! use crate::keyspace::{Descriptor, Owners, range::Token};
+//! use ringleader_protocols::host::GroupId;
+//! use ringleader_protocols::keyspace::{Descriptor, Owners, range::Token};
 //!
 //! let (parent, child, key) = (GroupId(128), GroupId(129), Token(900));
 //! let mut router = Owners::new(parent);
@@ -22,7 +22,7 @@
 //! assert_eq!(router.at(key).1, child);
 //! // If the split is applied again, it has no effect.
 //! assert!(left.split(Descriptor::WHOLE.epoch, Token(500)).is_err());
-//! # Ok::<(), crate::keyspace::SplitRefusal>(())
+//! # Ok::<(), ringleader_protocols::keyspace::SplitRefusal>(())
 //! ```
 //!
 //! Invariants:
@@ -36,7 +36,7 @@
 mod descriptor;
 mod owners;
 pub mod range;
-pub mod ring;
+pub(crate) mod ring;
 
 pub use descriptor::{Descriptor, Epoch, SplitRefusal, awaits_fork};
 pub use owners::Owners;

@@ -22,7 +22,7 @@ use super::objects::{Dots, EMPTY, Instance, NODES, REQUESTS, hidden, known};
 use anyhow::{Context, Result, ensure};
 use ringleader_database_models::dynamo::Event;
 use ringleader_proof::State;
-use ringleader_protocols::dynamo::{Action, Answer, Dot, Input, Message, Object, Output, Request};
+use ringleader_protocols::dynamo::{Action, Dot, Input, Message, Object, Output, Request, Success};
 use std::collections::BTreeSet;
 
 const CAUSAL_READ: &str = "a read of siblings follows an acknowledged write";
@@ -258,7 +258,7 @@ impl Edge<'_> {
         self.step("propose", &[request as u64, old, new])
     }
 
-    fn succeed(&mut self, request: usize, answer: &Answer) -> Result<()> {
+    fn succeed(&mut self, request: usize, answer: &Success) -> Result<()> {
         let (is_write, is_strong) = (self.of("is_write", request) == 1, self.instance.is_strong());
         let found = self.of("found", request);
         if is_write || is_strong {

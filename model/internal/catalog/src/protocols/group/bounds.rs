@@ -72,7 +72,7 @@ impl Bounded for GroupProtocol {
     }
 
     /// Returns false for the models of sessions and session tokens. The server uses neither
-    /// `group::session` nor these models' tokens. Its own tokens are checked in `session_token`.
+    /// `raft_session` nor these models' tokens. Its own tokens are checked in `session_token`.
     fn is_served(&self) -> bool {
         self.retries == 0 && self.clients == Clients::Unrelated
     }

@@ -1,7 +1,7 @@
 //! Short descriptions of Raft messages, events and nodes, for diagrams.
 
 use super::{Event, GroupProtocol};
-use crate::world::history::Moment;
+use crate::protocols::history::Moment;
 use ringleader_core::group::{self, Answer, Message, Payload};
 use ringleader_core::ids::{LogEnd, LogIndex, Tick};
 use ringleader_world::node::Node;

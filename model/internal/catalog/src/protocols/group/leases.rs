@@ -6,7 +6,7 @@
 //! unreachable one is replaced.
 
 use super::{GroupProtocol, always, sometimes, unbroken};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Group, Message, Request, Timing};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::quorum::Quorum;

@@ -2,7 +2,7 @@
 
 use super::relevance::Command;
 use super::{GroupProtocol, always, unbroken};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Group, Message, Request};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};

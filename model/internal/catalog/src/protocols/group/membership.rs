@@ -3,7 +3,7 @@
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
 use crate::protocols::entry::Purpose;
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};

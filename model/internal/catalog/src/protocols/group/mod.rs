@@ -25,7 +25,7 @@ pub use properties::Outline;
 pub use repair::AfterLoss;
 pub use session_tokens::{Clients, Seen};
 
-use crate::world::history::{History, Moment, Value};
+use crate::protocols::history::{History, Moment, Value};
 use describe::{describe_event, describe_message, describe_node};
 use properties::unbroken;
 use ringleader_core::group::{

@@ -4,7 +4,7 @@ use super::{
     AfterLoss, Clients, GroupProtocol, View, leases, log_replicas, membership, repair,
     session_tokens, sessions, snapshots,
 };
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Log, Trim, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::ReplicaSet;

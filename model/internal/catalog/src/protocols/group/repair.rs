@@ -5,7 +5,7 @@
 //! has a leader.
 
 use super::{GroupProtocol, always, sometimes};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Fence, Group, Message, SnapshotMark, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Machine;

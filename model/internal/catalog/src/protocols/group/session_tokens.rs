@@ -5,7 +5,7 @@
 //! Replicated Data", section 3.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
 use ringleader_world::protocol::Property;

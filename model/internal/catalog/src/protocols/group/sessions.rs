@@ -5,10 +5,10 @@
 //! the result.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
-use crate::world::history::Value;
-use ringleader_core::group::session::{Attempt, Judgement, SessionId, Sessions};
+use crate::protocols::history::Value;
 use ringleader_core::group::{Payload, Request};
 use ringleader_core::ids::{LogIndex, RequestId};
+use ringleader_protocols::raft_session::{Attempt, Judgement, SessionId, Sessions};
 use ringleader_world::node::Node;
 use ringleader_world::protocol::Property;
 

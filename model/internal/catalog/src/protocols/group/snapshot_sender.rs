@@ -5,7 +5,7 @@
 //! bounds would not allow the input.
 
 use super::{GroupProtocol, always, unbroken};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{Ask, Flow, Group, Message, Timer, Told};
 use ringleader_core::ids::{LogIndex, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};

@@ -3,7 +3,7 @@
 
 use super::relevance::{Command, To, is_changed_by};
 use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};
-use crate::world::history::Value;
+use crate::protocols::history::Value;
 use ringleader_core::group::{
     Ask, Log, Message, Payload, Rename, SnapshotMark, Told, Trim, invariant,
 };

@@ -1,11 +1,11 @@
 //! Models of the quorum register: those that hold, and common claims that have a counterexample.
 
 use crate::protocols::Entry;
-use crate::protocols::quorum::table::{Mode, ring};
-use crate::protocols::quorum::{Client, QuorumProtocol};
-use crate::world::guarantees::Guarantee::{
+use crate::protocols::quorum::guarantees::Guarantee::{
     self, Eventual, Linearizable, MonotonicReads, ReadYourWrites, Regular,
 };
+use crate::protocols::quorum::table::{Mode, ring};
+use crate::protocols::quorum::{Client, QuorumProtocol};
 use ringleader_protocols::leaderless::quorum::{ForeignEpoch, Placement, Ring};
 use ringleader_world::check::liveness::Goal;
 use ringleader_world::node::Fsync;

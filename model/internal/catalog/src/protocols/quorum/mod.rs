@@ -1,20 +1,21 @@
 //! The adapter of the quorum register: its clients, its properties and its obsolete messages.
 
 pub mod catalog;
+pub mod guarantees;
 pub mod table;
 
 use crate::protocols::entry::Chosen;
+use crate::protocols::history::Value;
+use crate::protocols::quorum::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::protocols::wording::{applicable, count};
-use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
-use crate::world::history::Value;
 use ringleader_core::group::Rename;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::Parameters;
 use ringleader_protocols::leaderless::quorum::{
-    Answer, Ask, Config, ForeignEpoch, Message, Order, Placement, Quorum, Repair, Request, Ring,
-    Stamp, Timer, Told, Version, invariant,
+    Ask, Config, ForeignEpoch, Message, Order, Placement, Quorum, RegisterResult, Repair, Request,
+    Ring, Stamp, Timer, Told, Version, invariant,
 };
 use ringleader_world::node::{MARK_LOST_WRITE, Node, Outbox};
 use ringleader_world::protocol::{
@@ -166,11 +167,13 @@ impl Protocol for QuorumProtocol {
         }
     }
 
-    fn on_answer(&self, id: RequestId, answer: Answer<Value>, out: &mut Outbox<Self>) {
+    fn on_answer(&self, id: RequestId, answer: RegisterResult<Value>, out: &mut Outbox<Self>) {
         let event = match answer {
-            Answer::Written(stamp) => Event::Written(id, stamp),
-            Answer::Found(version) => Event::Found(id, version.map(|it| it.value)),
-            Answer::NoSuchQuorum { .. } | Answer::Unknown | Answer::Unavailable => {
+            RegisterResult::Written(stamp) => Event::Written(id, stamp),
+            RegisterResult::Found(version) => Event::Found(id, version.map(|it| it.value)),
+            RegisterResult::NoSuchQuorum { .. }
+            | RegisterResult::Unknown
+            | RegisterResult::Unavailable => {
                 out.mark(6);
                 Event::Ended(id)
             }

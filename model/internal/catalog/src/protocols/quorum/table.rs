@@ -4,8 +4,8 @@
 //! One single-threaded breadth-first search per cell finds a shortest counterexample to each
 //! guarantee. It compares whole states, not fingerprints.
 
+use crate::protocols::quorum::guarantees::Guarantee;
 use crate::protocols::quorum::{Asked, Client, QuorumProtocol};
-use crate::world::guarantees::Guarantee;
 use ringleader_core::ids::ReplicaId;
 use ringleader_protocols::leaderless::quorum::{
     ForeignEpoch, Order, Placement, Repair, Ring, RingEpoch,

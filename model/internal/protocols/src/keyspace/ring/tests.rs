@@ -1,7 +1,6 @@
-//! The ring against a naive reference: exhaustively for tiny rings, statistically for large ones.
+//! The ring against a naive reference, exhaustively for tiny rings.
 
 use super::*;
-use alloc::vec;
 use core::ops::RangeInclusive;
 
 type Node = u8;
@@ -164,7 +163,7 @@ fn the_order_of_arrival_decides_nothing() {
         for order in orders {
             assert_eq!(ring_of(&order.map(|nth| tokens[nth])), ring, "{tokens:?} {order:?}");
         }
-        for (token, node) in ring.tokens() {
+        for (token, node) in ring.tokens {
             let claims = tokens.iter().filter(|it| it.0 == token.0).map(|it| it.1);
             assert_eq!(Some(node), claims.min(), "{tokens:?}");
         }
@@ -174,143 +173,6 @@ fn the_order_of_arrival_decides_nothing() {
 #[test]
 fn a_token_outside_the_ring_is_refused() {
     assert!(!tiny().insert(Token(16), 1));
-}
-
-/// Builds a ring by adding `count` nodes one after another. `weight` returns each node's weight.
-fn grown(count: u16, tokens: usize, weight: impl Fn(u16) -> u32 + Copy) -> TokenRing<u16> {
-    let mut ring = TokenRing::new(Token(u128::MAX));
-    for node in 0..count {
-        let wanted = tokens * usize::try_from(weight(node)).unwrap();
-        let given = ring.allocate(node, wanted, weight(node), weight);
-        assert_eq!(given.len(), wanted);
-    }
-    ring
-}
-
-/// Returns the largest fraction by which any node exceeds its fair share.
-fn worst(ring: &TokenRing<u16>, weight: impl Fn(u16) -> u32) -> f64 {
-    let shares = ring.shares();
-    let all: f64 = shares.keys().map(|node| f64::from(weight(*node))).sum();
-    let excess = |(node, share): (&u16, &f64)| share * all / f64::from(weight(*node)) - 1.0;
-    shares.iter().map(excess).fold(0.0, f64::max)
-}
-
-/// Builds a ring with random tokens, as the sources describe.
-fn random(count: u16, tokens: u64) -> TokenRing<u16> {
-    let mut ring = TokenRing::new(Token(u128::MAX));
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
-        // SplitMix64 (Steele, Lea & Flood 2014).
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (state ^ state >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        u128::from(mixed ^ mixed >> 31)
-    };
-    for node in 0..count {
-        for _ in 0..tokens {
-            ring.insert(Token(next() << 64 | next()), node);
-        }
-    }
-    ring
-}
-
-/// Ownership is balanced within 5 % at 100 nodes, which random tokens cannot reach.
-#[test]
-fn allocated_tokens_balance_and_random_ones_do_not() {
-    let even = |_: u16| 1;
-    for count in [2, 3, 10, 100] {
-        let worst = worst(&grown(count, 256, even), even);
-        assert!(worst < 0.02, "{count} nodes: {worst}");
-    }
-    let drawn = worst(&random(100, 150), even);
-    assert!(drawn > 0.15, "random tokens: {drawn}");
-}
-
-#[test]
-fn a_thousand_nodes_balance() {
-    let even = |_: u16| 1;
-    let worst = worst(&grown(1000, 16, even), even);
-    assert!(worst < 0.07, "{worst}");
-}
-
-/// Shares follow weights, whatever the order of joining.
-#[test]
-fn a_node_of_weight_three_owns_three_shares() {
-    let weight = |node: u16| if node.is_multiple_of(4) { 3 } else { 1 };
-    let ring = grown(100, 64, weight);
-    let worst = worst(&ring, weight);
-    assert!(worst < 0.05, "{worst}");
-    let shares = ring.shares();
-    let ratio = shares[&0] / shares[&1];
-    assert!((2.8..3.2).contains(&ratio), "{ratio}");
-}
-
-/// Checks `RING-2` for allocated tokens, and that only the new node's fair share of the keys moves.
-#[test]
-fn whoever_joins_takes_its_share_and_moves_nothing_else() {
-    let even = |_: u16| 1;
-    let before = grown(10, 16, even);
-    let mut after = before.clone();
-    after.allocate(10, 16, 1, even);
-    let step = u128::MAX / 100_000;
-    let keys = (0..100_000).map(|nth| Token(nth * step));
-    let moved = keys.filter(|key| before.owner(*key) != after.owner(*key));
-    let owners: Vec<Option<u16>> = moved.map(|key| after.owner(key)).collect();
-    assert!(owners.iter().all(|it| *it == Some(10)));
-    // About one key in eleven should move.
-    assert!((8_600..9_500).contains(&owners.len()), "{} of 100,000 keys", owners.len());
-}
-
-#[test]
-fn a_full_ring_gives_what_it_has() {
-    let mut ring = tiny();
-    let first = ring.allocate(0, 2, 1, |_| 1);
-    assert_eq!(first, [Token(0), Token(7)]);
-    let second = ring.allocate(1, 20, 1, |_| 1);
-    assert_eq!(second.len(), 14, "two positions are taken");
-    assert_eq!(ring.allocate(2, 1, 1, |_| 1), vec![]);
-}
-
-/// `as_f64` takes every 32-bit part of a number into account.
-#[test]
-fn large_numbers_are_near_enough() {
-    let power = |exponent: i32| (0..exponent).fold(1.0_f64, |power, _| power * 2.0);
-    for (number, expected) in [
-        (0, 0.0),
-        (4, 4.0),
-        (3 << 32 | 4, 3.0 * power(32) + 4.0),
-        (2 << 64 | 3 << 32, 2.0 * power(64) + 3.0 * power(32)),
-        (5 << 96 | 2 << 64, 5.0 * power(96) + 2.0 * power(64)),
-    ] {
-        assert!((as_f64(number) - expected).abs() < 0.5, "{number}: {}", as_f64(number));
-    }
-}
-
-#[test]
-fn shares_are_of_the_whole_circle() {
-    for (tokens, expected) in
-        [(&[(7, 1)][..], 1.0), (&[(3, 1), (11, 2)], 0.5), (&[(3, 1), (7, 2)], 0.75)]
-    {
-        let share = ring_of(tokens).shares()[&1];
-        assert!((share - expected).abs() < 1e-9, "{tokens:?}: {share}");
-    }
-}
-
-#[test]
-fn the_circle_goes_on_after_its_end() {
-    let to = |from, distance| wrap(Token(from), distance, Token(9)).0;
-    assert_eq!([to(2, 3), to(8, 1), to(8, 2), to(8, 5), to(9, 1)], [5, 9, 0, 3, 0]);
-}
-
-/// Even a new node that should own nearly the whole ring leaves at least one position of each
-/// interval that it cuts to the old owner.
-#[test]
-fn an_owner_keeps_the_end_of_its_interval() {
-    let mut ring = TokenRing::new(Token(9_999));
-    ring.insert(Token(4_999), 'A');
-    ring.insert(Token(9_999), 'A');
-    assert_eq!(ring.allocate('B', 1, 99, |_| 1), [Token(9_998)]);
-    assert_eq!(ring.owner(Token(9_999)), Some('A'));
 }
 
 #[test]

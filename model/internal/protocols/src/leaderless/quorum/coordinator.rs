@@ -2,8 +2,8 @@
 //! nodes have replied.
 
 use super::{
-    Answer, Ask, COUNTER_MAX, Message, Operation, Order, Phase, Placement, Purpose, Quorum, Repair,
-    Request, RingEpoch, Stamp, Timer, Version, Write,
+    Ask, COUNTER_MAX, Message, Operation, Order, Phase, Placement, Purpose, Quorum, RegisterResult,
+    Repair, Request, RingEpoch, Stamp, Timer, Version, Write,
 };
 use crate::leaderless::Tally;
 use alloc::collections::BTreeMap;
@@ -24,7 +24,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
     ) {
         let copies = u8::try_from(self.ring.owners.len()).unwrap_or(u8::MAX);
         if !quorums(&request).into_iter().flatten().all(|it| (1..=copies).contains(&it)) {
-            let answer = Answer::NoSuchQuorum { copies };
+            let answer = RegisterResult::NoSuchQuorum { copies };
             effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
             return;
         }
@@ -175,8 +175,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         for operation in done {
             if let Phase::Storing { version, .. } = operation.phase {
                 let answer = match operation.purpose {
-                    Purpose::Write { .. } => Answer::Written(version.stamp),
-                    Purpose::Read { .. } => Answer::Found(Some(version)),
+                    Purpose::Write { .. } => RegisterResult::Written(version.stamp),
+                    Purpose::Read { .. } => RegisterResult::Found(Some(version)),
                 };
                 self.answer(operation.request, answer, effects);
             }
@@ -257,10 +257,10 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
                     let store = Message::Store { epoch, version: version.clone(), keep_for };
                     self.say(node, store, IoNumber::NONE, effects);
                 }
-                self.answer(request, Answer::Found(Some(version)), effects);
+                self.answer(request, RegisterResult::Found(Some(version)), effects);
             }
             (best, Repair::None | Repair::Asynchronous | Repair::Blocking { .. }) => {
-                self.answer(request, Answer::Found(best), effects);
+                self.answer(request, RegisterResult::Found(best), effects);
             }
         }
     }
@@ -322,7 +322,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    fn answer(&mut self, id: RequestId, answer: Answer<V>, effects: &mut Effects<Self>) {
+    fn answer(&mut self, id: RequestId, answer: RegisterResult<V>, effects: &mut Effects<Self>) {
         effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
         if self.operations.is_empty() {
             effects.push(Effect::Disarm { timer: Timer::Retry });
@@ -341,8 +341,8 @@ pub(super) fn give_up<V: Clone + Debug + Eq + Ord + Hash>(
     effects: &mut Effects<Quorum<V>>,
 ) {
     let answer = match operation.purpose {
-        Purpose::Write { .. } => Answer::Unknown,
-        Purpose::Read { .. } => Answer::Unavailable,
+        Purpose::Write { .. } => RegisterResult::Unknown,
+        Purpose::Read { .. } => RegisterResult::Unavailable,
     };
     effects.push(Effect::Answer { id: operation.request, answer, after: IoNumber::NONE });
 }

@@ -139,7 +139,7 @@ pub enum Request<V> {
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub enum Answer<V> {
+pub enum RegisterResult<V> {
     /// The requested number of replicas hold the value, under this stamp.
     Written(Stamp),
     /// The highest version among the requested number of replicas, or `None` if none of them held a

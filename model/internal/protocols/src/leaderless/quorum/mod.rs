@@ -45,8 +45,8 @@ mod symmetry;
 mod tests;
 
 pub use message::{
-    Answer, Ask, Config, Durable, ForeignEpoch, Message, Order, Placement, Repair, Request, Ring,
-    RingEpoch, Stamp, Timer, Told, Version, Write,
+    Ask, Config, Durable, ForeignEpoch, Message, Order, Placement, RegisterResult, Repair, Request,
+    Ring, RingEpoch, Stamp, Timer, Told, Version, Write,
 };
 
 use alloc::collections::BTreeMap;
@@ -149,7 +149,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Quorum<V> {
     type Config = Config;
     type Message = Message<V>;
     type Request = Request<V>;
-    type Answer = Answer<V>;
+    type Answer = RegisterResult<V>;
     type Timer = Timer;
     type Write = Write<V>;
     type Durable = Durable<V>;

@@ -73,7 +73,7 @@ fn sends(effects: &[Effect<Node>]) -> Vec<(u8, Said, u64)> {
     effects.iter().filter_map(send).collect()
 }
 
-fn answers(effects: &[Effect<Node>]) -> Vec<(u64, Answer<u8>)> {
+fn answers(effects: &[Effect<Node>]) -> Vec<(u64, RegisterResult<u8>)> {
     let answer = |effect: &Effect<Node>| match effect {
         Effect::Answer { id, answer, .. } => Some((id.0, answer.clone())),
         Effect::Write { .. }
@@ -104,7 +104,7 @@ fn a_write_goes_to_all_and_waits_for_w_different_nodes() {
         assert_eq!(answers(&receive(&mut coordinator, 0, held.clone())), []);
     }
     assert_eq!(answers(&receive(&mut coordinator, 4, held.clone())), [], "4 owns nothing");
-    let answer = Answer::Written(version(1, 3, 1).stamp);
+    let answer = RegisterResult::Written(version(1, 3, 1).stamp);
     assert_eq!(answers(&receive(&mut coordinator, 2, held.clone())), [(7, answer)]);
     assert_eq!(answers(&receive(&mut coordinator, 1, held)), [], "one answer");
 }
@@ -117,7 +117,7 @@ fn a_read_returns_the_highest_of_r_copies() {
     receive(&mut coordinator, 0, copy(Some(version(2, 0, 20))));
     receive(&mut coordinator, 0, copy(Some(version(2, 0, 20))));
     let found = receive(&mut coordinator, 1, copy(Some(version(1, 4, 10))));
-    assert_eq!(answers(&found), [(7, Answer::Found(Some(version(2, 0, 20))))]);
+    assert_eq!(answers(&found), [(7, RegisterResult::Found(Some(version(2, 0, 20))))]);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn an_owner_that_coordinates_counts_itself_once_its_disk_has_it() {
     request(&mut owner, 7, write(1, 1));
     assert_eq!(answers(&step(&mut owner, Input::Persisted(IoNumber(1)))), []);
     let durable = step(&mut owner, Input::Persisted(IoNumber(2)));
-    assert_eq!(answers(&durable), [(7, Answer::Written(version(1, 0, 1).stamp))]);
+    assert_eq!(answers(&durable), [(7, RegisterResult::Written(version(1, 0, 1).stamp))]);
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn giving_up_says_what_is_known() {
         assert_eq!(answers(&step(&mut coordinator, Input::Timer(Timer::Retry))), []);
     }
     let given_up = answers(&step(&mut coordinator, Input::Timer(Timer::Retry)));
-    assert_eq!(given_up, [(7, Answer::Unknown), (8, Answer::Unavailable)]);
+    assert_eq!(given_up, [(7, RegisterResult::Unknown), (8, RegisterResult::Unavailable)]);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn a_quorum_that_cannot_be_is_refused_at_once() {
     let mut coordinator = node(3, Placement::Strict);
     for asked in [write(1, 0), write(1, 4), read(0), read(4)] {
         let effects = request(&mut coordinator, 7, asked);
-        assert_eq!(answers(&effects), [(7, Answer::NoSuchQuorum { copies: 3 })]);
+        assert_eq!(answers(&effects), [(7, RegisterResult::NoSuchQuorum { copies: 3 })]);
         assert_eq!(effects.len(), 1);
     }
 }
@@ -235,7 +235,7 @@ fn another_ring_is_refused_and_whoever_is_behind_looks_for_it() {
     // A new ring ends the requests of the old ring, and is durable before any message mentions it.
     request(&mut owner, 7, write(1, 3));
     let told = step(&mut owner, Input::Told(Told::Ring(ring(2, &[0, 1], &[]))));
-    assert_eq!(answers(&told), [(7, Answer::Unknown)]);
+    assert_eq!(answers(&told), [(7, RegisterResult::Unknown)]);
     let copy = &sends(&receive(&mut owner, 3, of_ring(2)))[0];
     assert!(matches!(copy.1, Message::Copy { .. }) && copy.2 == 3, "{copy:?}");
 }

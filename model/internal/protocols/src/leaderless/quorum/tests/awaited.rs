@@ -68,7 +68,7 @@ fn a_read_that_writes_back_counts_who_had_it() {
     receive(&mut it, 0, copy(1, newer()));
     assert!(!it.writes_back());
     let answered = answers(&receive(&mut it, 1, copy(1, newer())));
-    assert_eq!(answered, [(7, Answer::Found(newer()))], "both hold it already");
+    assert_eq!(answered, [(7, RegisterResult::Found(newer()))], "both hold it already");
     // One of the two replicas that answered is stale. It is sent the value, and so is the third
     // replica.
     for (first, second) in [(Some(version(1, 1, 10)), newer()), (newer(), None)] {

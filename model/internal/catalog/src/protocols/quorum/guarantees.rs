@@ -5,7 +5,7 @@
 //! is therefore stored as alternating blocks of invocations and responses, and the order within a
 //! block does not distinguish states.
 
-use crate::world::history::{History, Moment, Value};
+use crate::protocols::history::{History, Moment, Value};
 use ringleader_core::ids::RequestId;
 
 /// A consistency guarantee. The variants go from strongest to weakest: `Linearizable` implies all

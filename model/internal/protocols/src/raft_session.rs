@@ -25,8 +25,8 @@
 //! * `SESSION-1` no attempt is executed twice.
 //! * `SESSION-2` an entry that is answered *unknown* does not execute its command.
 
-use crate::ids::LogIndex;
 use alloc::collections::BTreeMap;
+use ringleader_core::ids::LogIndex;
 
 /// A session's id: the index of the entry that opened it, so no id is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

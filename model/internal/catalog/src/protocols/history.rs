@@ -13,7 +13,7 @@ pub type Value = u8;
 
 /// The invocation of an operation, or its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Moment {
+pub enum Moment {
     /// A client asked to write.
     WriteInvoked(RequestId, Value),
     /// The write was answered.
