@@ -1,4 +1,4 @@
-"""A rolling upgrade from the builds in RINGLEADER_PREVIOUS and RINGLEADER_LAST fails no request.
+"""A rolling upgrade from the build in RINGLEADER_PREVIOUS fails no request.
 
 The client acts as a load balancer with connection draining. Before a node gets SIGTERM, the client stops sending to
 it and waits for its open requests. The other nodes keep getting requests, also for partitions that the stopping node
@@ -7,24 +7,43 @@ leads. The node gets requests again once /readyz answers 200. No request is retr
 
 import signal
 import subprocess
-import time
 from contextlib import closing
 from functools import partial
 
 import pytest
 from checked_load import SPLIT_SETTING, Client, Load, Rotation
 from launch import wait_for
-from local_nodes import Cluster, Node, program
+from local_nodes import Cluster, program
 from local_regions import add_replica, check, regions
 
 
-@pytest.mark.parametrize("order", [(0, 1, 2, 3), (3, 2, 1, 0)], ids=["founders-first", "joined-first"])
-def test_a_rolling_upgrade_fails_no_request(tmp_path, order):
-    with closing(Cluster(tmp_path, program("RINGLEADER_PREVIOUS"), SPLIT_SETTING)) as cluster:
-        cluster.bootstrap(3)
+def bootstrap(cluster, count):
+    """Founds a cluster with `--bootstrap`, which only the previous release has."""
+    founders = [cluster.add() for _ in range(count)]
+    listed = ", ".join(f'{{ id = {number}, address = "{it.peer}" }}' for number, it in enumerate(founders))
+    for number, node in enumerate(founders):
+        node.configure(f"id = {number}\n{cluster.settings}\nreplicas = [{listed}]")
+        node.start("--bootstrap")
+    for node in founders:
+        node.wait_for_200("/readyz")
+
+
+@pytest.mark.parametrize(
+    ("found", "order"), [(Cluster.found, (3, 2, 1, 0)), (bootstrap, (0, 1, 2, 3))], ids=["init", "bootstrap"]
+)
+def test_a_rolling_upgrade_fails_no_request(tmp_path, found, order):
+    previous = program("RINGLEADER_PREVIOUS")
+    with (
+        closing(Cluster(tmp_path, previous, SPLIT_SETTING)) as cluster,
+        closing(Cluster(tmp_path / "routers", previous, "")) as routers,
+    ):
+        found(cluster, 3)
         joined = cluster.join()
         joined.wait_for_200("/readyz")
-        with closing(Load(cluster.running())) as load:
+        # A router of each release serves throughout, so each meets nodes of both releases.
+        for binary in (previous, program()):
+            start_router(routers.add(), binary, joined)
+        with closing(Load(cluster.running() + routers.running())) as load:
             load.wait_for_splits()
             wait_for(
                 "all four nodes hold replicas",
@@ -32,29 +51,34 @@ def test_a_rolling_upgrade_fails_no_request(tmp_path, order):
             )
             ids = node_ids(cluster)
             for node in (cluster.nodes[number] for number in order):
-                assert levels(cluster.nodes) == {3}, "the level rose while an older node ran"
-                load.rotation.remove(node)
-                assert node.stop(signal.SIGTERM) == 0
-                node.binary = program()
-                node.start()
-                node.wait_for_200("/readyz")
-                load.rotation.add(node)
+                upgrade(node, load.rotation)
                 print(f"upgraded {node.directory.name}; {len(load.failures())} failed requests so far")
                 # Every mix of releases must serve every table.
                 load.wait_for_writes(20)
-            wait_for("the level rises", lambda: levels(cluster.nodes) == {7})
-            load.wait_for_writes(20)
             assert load.finish() == []
             assert load.failures() == []
         assert node_ids(cluster) == ids, "a node discarded its data"
         for node in cluster.nodes:
             node.wait_for_200("/ringleader/safe-to-stop")
+        # A node of the previous release can still join.
+        cluster.join().wait_for_200("/readyz")
+        assert levels(cluster.nodes) == {8}
+
+
+def upgrade(node, rotation):
+    rotation.remove(node)
+    assert node.stop(signal.SIGTERM) == 0
+    node.binary = program()
+    node.start()
+    node.wait_for_200("/readyz")
+    rotation.add(node)
 
 
 def test_a_rolling_upgrade_of_two_regions_with_archives_loses_nothing(tmp_path):
     settings = f'{SPLIT_SETTING}\narchive = "{tmp_path}/archive-{{region}}"'
-    with regions(tmp_path, ["east", "west"], 3, settings, "RINGLEADER_LAST") as clusters:
+    with regions(tmp_path, ["east", "west"], 3, settings, "RINGLEADER_PREVIOUS") as clusters:
         east, west = clusters.values()
+        ids = node_ids(east) + node_ids(west)
         with closing(Load(east.running())) as load:
             # A table that only the west writes, so that writes flow both ways.
             westward = Rotation(west.running())
@@ -67,24 +91,15 @@ def test_a_rolling_upgrade_of_two_regions_with_archives_loses_nothing(tmp_path):
                     assert it.nodes[0].dynamodb("UpdateContinuousBackups", TableName=table, **recovery)[0] == 200
             load.wait_for_splits()
             before = {table: window(east, table)["EarliestRestorableDateTime"] for table in tables}
-            # The east finishes first, so the regions run at different levels for a while.
+            # The east finishes first, so the regions run different releases for a while.
             for region, number in ((east, 0), (west, 0), (east, 1), (east, 2), (west, 1), (west, 2)):
-                node, rotation = region.nodes[number], load.rotation if region is east else westward
-                assert levels(region.nodes) == {5}
-                rotation.remove(node)
-                assert node.stop(signal.SIGTERM) == 0
-                node.binary = program()
-                node.start()
-                node.wait_for_200("/readyz")
-                rotation.add(node)
+                upgrade(region.nodes[number], load.rotation if region is east else westward)
                 load.wait_for_writes(40)
-            wait_for("the level rises", lambda: levels(east.nodes + west.nodes) == {7})
-            load.wait_for_writes(40)
             assert load.finish() == []
             assert load.failures() == []
         for region in (east, west):
             wait_for("a check compares everything", partial(check, region), lambda it: it[0] == 0)
-            assert node_ids(region) == [0, 1, 2]
+        assert node_ids(east) + node_ids(west) == ids
         for table in tables:
             items = scan(east, table)
             assert items and scan(west, table) == items
@@ -110,36 +125,10 @@ def scan(region, table):
     return {it["id"]["S"]: it["value"]["N"] for it in page["Items"]}
 
 
-def test_an_older_router_holds_the_level_back_and_a_newer_one_learns_it(tmp_path):
-    with closing(Cluster(tmp_path, program("RINGLEADER_PREVIOUS"), "")) as cluster:
-        cluster.bootstrap(3)
-        old = start_router(cluster, "old", program("RINGLEADER_PREVIOUS"))
-        for node in cluster.nodes[:3]:
-            node.stop(signal.SIGTERM)
-            node.binary = program()
-            node.start(f"--archive={tmp_path / 'archive'}")
-            node.wait_for_200("/readyz")
-        new = start_router(cluster, "new", program())
-        new.create_table("songs")
-        # A leader checks its peers every two seconds.
-        time.sleep(6)
-        assert "feature level 4" in str(new.dynamodb("CreateBackup", TableName="songs", BackupName="first"))
-        assert levels(cluster.nodes[:3]) == {3}
-        old.stop()
-        wait_for(
-            "the router takes a backup",
-            lambda: new.dynamodb("CreateBackup", TableName="songs", BackupName="first"),
-            lambda it: it[0] == 200,
-        )
-
-
-def start_router(cluster, name, binary):
-    router = Node(cluster.directory / name, binary, ())
-    command = [binary, "router", f"--join={cluster.nodes[0].peer}", f"--api-address={router.address}"]
+def start_router(router, binary, seed):
+    command = [binary, "router", f"--join={seed.peer}", f"--api-address={router.address}"]
     router.process = subprocess.Popen(command, stdin=subprocess.PIPE)
-    cluster.nodes.append(router)
     router.wait_for_200("/readyz")
-    return router
 
 
 def levels(nodes):

@@ -212,21 +212,32 @@ fn version_3_with_four_groups_opens_with_everything() {
 }
 
 #[test]
-fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
-    let (directory, recorded) = unpack::<Recorded>("v1-groups-4");
-    let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
-    let _majority = [0, 1].map(|id| cluster.start(id, &[]));
-    cluster.create_table("more");
-    // The feature level must not rise, because the absent member may run an old release that would
-    // skip new commands. The control plane is created only at level 3, so this request searches for
-    // it for some seconds and then fails.
-    let refusal = cluster.route(0, "GET /ringleader/partitions").unwrap_err();
-    assert!(refusal.contains("the control plane does not answer"), "{refusal}");
-    for status in [0, 1].map(|id| cluster.status(id)) {
-        assert_eq!((&status["cluster"], &status["feature_level"]), (&Value::Null, &json!(1)));
-    }
-    let _last = cluster.start(2, &[]);
+fn a_majority_of_version_1_serves_at_level_8_and_the_last_member_catches_up() {
+    let (directory, Recorded { settings, unix_s, reads, .. }) = unpack("v1-groups-4");
+    let cluster = Cluster::in_directory(directory, 4, &settings);
+    set_clocks(&cluster, unix_s + 120);
+    let start = |id| cluster.start(id, &["--inject-faults", "clock.toml"]);
+    // Older releases must refuse the directory before it can hold an entry that they cannot apply.
+    let _first = start(0);
+    cluster.status(0);
+    let marker = std::fs::read_to_string(cluster.path("data-0/node.toml")).unwrap();
+    assert!(marker.contains("feature_level = 8") && !marker.contains("cluster"), "{marker}");
+
+    let _second = start(1);
     let id = crate::identity::id_at(&cluster, 0);
+    eventually(|| cluster.route(0, "GET /ringleader/partitions"));
+    let (table, _) = tables(&reads).next().unwrap();
+    let item = json!({"pk": {"S": "late"}, "sk": {"N": "1"}});
+    cluster.call(0, "PutItem", &json!({"TableName": table, "Item": item}));
+
+    let _last = start(2);
+    let key = json!({"TableName": table, "Key": item});
+    eventually(|| {
+        let found = cluster.ask(2, "GetItem", &key)?;
+        (found["Item"] == item).then_some(()).ok_or(found.to_string())
+    });
+    cluster.call(2, "DeleteItem", &key);
+    compare(&cluster, &reads);
     for node in NODES {
         assert_eq!(crate::identity::id_at(&cluster, node), id);
         assert_eq!(cluster.status(node)["feature_level"], 8);

@@ -9,7 +9,6 @@ use ringleader_replica::Event;
 use ringleader_replica::host::AssignRefusal;
 use ringleader_storage::wal::WriteError;
 use ringleader_wire::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::frame::{Frame, Incarnation};
 use ringleader_wire::packet::Packet;
 use ringleader_wire::peer::PeerFrame;
@@ -30,8 +29,6 @@ pub(crate) enum Input {
     /// A peer has replaced its connection to this node, so any answers in transit on the old
     /// connection are lost.
     PeerRedialed(NodeId),
-    /// The cluster's feature level has risen.
-    Level(FeatureLevel),
     /// The log could not be trimmed.
     Untrimmed(WriteError),
     /// A request to assign a peer list to a group.
@@ -63,9 +60,8 @@ pub(crate) enum Input {
 /// A frame from a peer.
 #[derive(Debug)]
 pub(crate) enum Arrived {
-    /// A frame of feature level 1 or 2, together with the group that was last named on its
-    /// connection.
-    Legacy(GroupId, Frame),
+    /// A frame, together with the group that was last named on its connection.
+    Plain(GroupId, Frame),
     Packet(Packet),
     Peer(PeerFrame),
 }

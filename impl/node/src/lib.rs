@@ -82,13 +82,11 @@
 // | `machine` | running another state machine on the same links, log thread and clock |
 // | `start` | starting a node or a client |
 // | `embed` | a node on its own thread, for an application's state machine |
-// | `compat` | superseded ways to start a node |
 
 #![forbid(unsafe_code)]
 
 mod client;
 mod clock;
-mod compat;
 mod driver;
 pub mod embed;
 mod error;
@@ -113,7 +111,6 @@ mod wal;
 
 pub use client::{Handle, Hosted, Pipe, Reader};
 pub use clock::Skew;
-pub use compat::{Started, start, start_in_cluster};
 pub use driver::CRASH_DUMP_LABEL;
 pub use driver::Impairments;
 pub use error::NodeError;

@@ -219,7 +219,7 @@ impl<M: Runnable> Process<M> {
     }
 
     fn on_frame(&mut self, from: ReplicaId, frame: &Arrived) {
-        if let Arrived::Legacy(GROUP, Frame::Machine(message)) = frame
+        if let Arrived::Plain(GROUP, Frame::Machine(message)) = frame
             && let Ok(message) = decode_message(message)
         {
             self.step(Input::Receive { from, message });
@@ -258,11 +258,11 @@ impl<M: Runnable> Process<M> {
     fn send(&self, to: ReplicaId, message: Command) {
         let frame = Frame::Machine(message);
         if to == self.id {
-            let (incarnation, frames) = (self.incarnation, vec![Arrived::Legacy(GROUP, frame)]);
+            let (incarnation, frames) = (self.incarnation, vec![Arrived::Plain(GROUP, frame)]);
             let from = to.into();
             let _ = self.loopback.try_send(input::Input::Frames { from, incarnation, frames });
         } else if let Some(link) = self.network.link(to.into()) {
-            link.push_legacy(GROUP, &frame);
+            link.push_plain(GROUP, &frame);
         }
     }
 }

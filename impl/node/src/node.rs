@@ -325,6 +325,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.network.supported_levels()
     }
 
+    /// Describes a peer that this node refuses because its release is too old, if there is one.
+    #[must_use]
+    pub fn outdated_peer(&self) -> Option<String> {
+        let outdated = self.0.network.outdated.borrow();
+        outdated.first_key_value().map(|(peer, why)| format!("node {peer}: {why}"))
+    }
+
     /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
     ///
     /// # Errors

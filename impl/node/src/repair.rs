@@ -14,7 +14,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::repair::Offer;
 use ringleader_replica::{ReplicatedState, Staging, StateError, StateSnapshot};
-use ringleader_wire::cluster::{FeatureLevel, Identity, Purpose, Rejection};
+use ringleader_wire::cluster::{Identity, Purpose, Rejection};
 use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Layout, Repair};
 use std::io;
 use tokio::io::AsyncWriteExt;
@@ -61,36 +61,21 @@ fn not_connected(error: HandshakeError) -> RepairError {
         HandshakeError::Io(error) => error.into(),
         HandshakeError::Frame(error) => error.into(),
         HandshakeError::Rejected(_, why) => RepairError::Rejected(why),
-        HandshakeError::Unexpected | HandshakeError::NoHandshake => {
+        HandshakeError::Unexpected | HandshakeError::NoHandshake | HandshakeError::Outdated(_) => {
             io::Error::other(error.to_string()).into()
         }
     }
 }
 
-/// Fetches a snapshot of a group's state from the peer at `address`, and stages all of it in
-/// `state`. `progress` is called with the number of bytes received. The replica that `hello` names
-/// must not run again until it starts from the result of passing this snapshot to
-/// [`ringleader_replica::repair::restore`]. A log replica has no state, and needs only the returned
-/// mark.
+/// Fetches a snapshot of a group's state from a peer, and stages all of it in `state`. If the id of
+/// `cluster` is known, the peer must belong to that cluster. `progress` is called with the number
+/// of bytes received. The replica that `hello` names must not run again until it starts from the
+/// result of passing this snapshot to [`ringleader_replica::repair::restore`]. A log replica has no
+/// state, and needs only the returned mark.
 ///
 /// # Errors
 /// Fails if the peer does not supply a complete snapshot. Another peer may succeed, except after
 /// [`RepairError::State`], which is a local failure.
-pub async fn fetch(
-    (address, tls): (&str, Option<&PeerTls>),
-    (hello, group, layout): (Hello, GroupNumber, Layout),
-    state: Option<&mut impl ReplicatedState>,
-    progress: impl FnMut(usize),
-) -> Result<SnapshotMark, RepairError> {
-    let peers = only_peer(hello, (address, tls), None);
-    receive(&peers, (hello.to, group, layout), state, progress).await
-}
-
-/// Like [`fetch`], but for a node that knows its cluster. If the id of `cluster` is known, the peer
-/// must belong to that cluster.
-///
-/// # Errors
-/// As for [`fetch`].
 pub async fn fetch_in_cluster(
     cluster: &Cluster,
     peer: (&str, Option<&PeerTls>),
@@ -98,7 +83,7 @@ pub async fn fetch_in_cluster(
     state: Option<&mut impl ReplicatedState>,
     progress: impl FnMut(usize),
 ) -> Result<SnapshotMark, RepairError> {
-    let peers = only_peer(hello, peer, Some(cluster.clone()));
+    let peers = only_peer(hello, peer, cluster);
     receive(&peers, (hello.to, group, layout), state, progress).await
 }
 
@@ -111,11 +96,8 @@ pub async fn identity_of(
     peer: (&str, Option<&PeerTls>),
     hello: Hello,
 ) -> Result<Identity, RepairError> {
-    match only_peer(hello, peer, None).probe(cluster, hello.to.into()).await {
-        Ok(report) => Ok(report.identity),
-        Err(HandshakeError::NoHandshake) => Ok(Identity::new(None, FeatureLevel::FIRST)),
-        Err(error) => Err(not_connected(error)),
-    }
+    let peers = only_peer(hello, peer, cluster);
+    Ok(peers.probe(cluster, hello.to.into()).await.map_err(not_connected)?.identity)
 }
 
 /// Returns the addresses of other nodes that a node has learned and saved in its store.
@@ -129,10 +111,16 @@ pub fn stored_addresses(store: &ringleader_storage::store::Store) -> Vec<String>
 fn only_peer(
     Hello { from: id, to, incarnation }: Hello,
     (address, tls): (&str, Option<&PeerTls>),
-    cluster: Option<Cluster>,
+    cluster: &Cluster,
 ) -> Peers {
     let addresses = Addresses::configured([(to, address.to_owned())].into());
-    Peers { id: id.into(), incarnation, addresses, tls: tls.cloned(), cluster }
+    Peers {
+        id: id.into(),
+        incarnation,
+        addresses,
+        tls: tls.cloned(),
+        cluster: Some(cluster.clone()),
+    }
 }
 
 async fn receive(

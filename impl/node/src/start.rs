@@ -123,13 +123,70 @@ impl<S: ReplicatedState + 'static> Node<S> {
         states: States<S>,
         listener: Listener,
     ) -> Result<(Self, Running), NodeError> {
-        start_node(
-            (options, Some(cluster), joined),
-            (flight_dir, crash_dump_key),
-            (wal, recovered),
-            states,
-            listener,
-        )
+        let Options { group: config, peers, tls, tuning, incarnation: seed, skew, evidence } =
+            options;
+        let (id, addresses) = match joined {
+            None => (config.id.into(), Addresses::configured(peers)),
+            Some((id, address)) => (id, Addresses::configured(peers).with_own(id, address)),
+        };
+        let (store, home_groups) = match &states {
+            States::Fixed(states) => (None, u32::try_from(states.len()).unwrap_or(u32::MAX)),
+            States::Stored { store, home_groups, .. } => (Some(store.clone()), *home_groups),
+            _ => unreachable!("the host of this release has no other kind of states"),
+        };
+        assert!(
+            store.is_none() || u64::from(home_groups) <= GroupId::CONTROL.0,
+            "a node with a store has at most 64 home groups"
+        );
+        let founders = config.voters;
+        let clocks = Clocks { leases: Clock::start(skew), started: Instant::now() };
+        let config = HostConfig::new(id, config, tuning, seed);
+        let (mut host, journal_records) =
+            Host::recover(config, states, recovered, clocks.at(clocks.started))?;
+        let owner = (id, store.as_ref().map(Store::id));
+        let flight = flight_dir.map(|it| FlightFile::create(&it, owner, &host.begin_recording()));
+        let flight = flight.transpose().map_err(NodeError::Recording)?;
+        // Start the timer clock after recovery, so that a slow recovery does not make an election timer
+        // fire at once.
+        let clocks = Clocks { started: Instant::now(), ..clocks };
+        if let Some(store) = &store {
+            addresses.keep_in(store);
+        }
+
+        let (reader, trimmer, end) = (wal.reader(), wal.trimmer(), wal.durable());
+        let log_traffic = Some(wal.traffic());
+        let log = LogWriter::start(wal).map_err(NodeError::Thread)?;
+        let journals = Rc::new(Journals::new(log.queue().clone(), journal_records, end));
+        let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
+        let spawner = tasks.spawner();
+        spawner.spawn(trim_log(journals.trim_below(), trimmer.clone(), inputs.clone()));
+
+        let peers =
+            Peers { id, incarnation: Incarnation(seed), addresses, tls, cluster: Some(cluster) };
+        let local = Local::new(Some(host), home_groups);
+        spawner.spawn(release_spares(Rc::clone(&local.space.found_full), trimmer, inputs.clone()));
+        let parts = parts(peers, local, inputs, &tasks, &clocks);
+        let node = Self(Rc::new(Parts {
+            journals: Some(Rc::clone(&journals)),
+            store,
+            log_traffic,
+            ..parts
+        }));
+        let (askers, asked) = mpsc::channel(REPAIRS_MAX);
+        let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();
+        spawner.spawn(repair::serve(asked, founders, homes));
+        spawner.spawn(Inbound::new(Rc::clone(&node.0.network), Some(askers)).run(listener));
+        spawner.spawn(Rc::clone(&node.0.network).compare());
+
+        if let Some(store) = node.store() {
+            spawner.spawn(tick_store(store.clone(), Rc::clone(&node.0.local)));
+        }
+
+        let evidence = evidence.map(|directory| (directory, crash_dump_key));
+        let disk =
+            Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
+        let running = run(&node, Some(disk.recording(flight)), clocks, receiver, tasks);
+        Ok((node, running))
     }
 
     /// Starts a client of a cluster that can be reached at any of `seeds`. A client has no store
@@ -150,76 +207,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
         tokio::task::spawn_local(run(&node, None, clocks, receiver, tasks));
         node
     }
-}
-
-pub(crate) fn start_node<S: ReplicatedState + 'static>(
-    (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
-    (flight_dir, crash_dump_key): (Option<PathBuf>, Option<Key>),
-    (wal, recovered): (Wal, &Recovered),
-    states: States<S>,
-    listener: Listener,
-) -> Result<(Node<S>, Running), NodeError> {
-    let Options { group: config, peers, tls, tuning, incarnation: seed, skew, evidence } = options;
-    let (id, addresses) = match joined {
-        None => (config.id.into(), Addresses::configured(peers)),
-        Some((id, address)) => (id, Addresses::configured(peers).with_own(id, address)),
-    };
-    let (store, home_groups) = match &states {
-        States::Fixed(states) => (None, u32::try_from(states.len()).unwrap_or(u32::MAX)),
-        States::Stored { store, home_groups, .. } => (Some(store.clone()), *home_groups),
-        _ => unreachable!("the host of this release has no other kind of states"),
-    };
-    assert!(
-        store.is_none() || u64::from(home_groups) <= GroupId::CONTROL.0,
-        "a node with a store has at most 64 home groups"
-    );
-    let founders = config.voters;
-    let clocks = Clocks { leases: Clock::start(skew), started: Instant::now() };
-    let config = HostConfig::new(id, config, tuning, seed);
-    let (mut host, journal_records) =
-        Host::recover(config, states, recovered, clocks.at(clocks.started))?;
-    let owner = (id, store.as_ref().map(Store::id));
-    let flight = flight_dir.map(|it| FlightFile::create(&it, owner, &host.begin_recording()));
-    let flight = flight.transpose().map_err(NodeError::Recording)?;
-    // Start the timer clock after recovery, so that a slow recovery does not make an election timer
-    // fire at once.
-    let clocks = Clocks { started: Instant::now(), ..clocks };
-    if let Some(store) = &store {
-        addresses.keep_in(store);
-    }
-
-    let (reader, trimmer, end) = (wal.reader(), wal.trimmer(), wal.durable());
-    let log_traffic = Some(wal.traffic());
-    let log = LogWriter::start(wal).map_err(NodeError::Thread)?;
-    let journals = Rc::new(Journals::new(log.queue().clone(), journal_records, end));
-    let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
-    let spawner = tasks.spawner();
-    spawner.spawn(trim_log(journals.trim_below(), trimmer.clone(), inputs.clone()));
-    if let Some(cluster) = &cluster {
-        host.set_level(cluster.identity().level);
-        spawner.spawn(follow_level(cluster.clone(), inputs.clone()));
-    }
-
-    let peers = Peers { id, incarnation: Incarnation(seed), addresses, tls, cluster };
-    let local = Local::new(Some(host), home_groups);
-    spawner.spawn(release_spares(Rc::clone(&local.space.found_full), trimmer, inputs.clone()));
-    let parts = parts(peers, local, inputs, &tasks, &clocks);
-    let node =
-        Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, log_traffic, ..parts }));
-    let (askers, asked) = mpsc::channel(REPAIRS_MAX);
-    let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();
-    spawner.spawn(repair::serve(asked, founders, homes));
-    spawner.spawn(Inbound::new(Rc::clone(&node.0.network), Some(askers)).run(listener));
-    spawner.spawn(Rc::clone(&node.0.network).compare());
-
-    if let Some(store) = node.store() {
-        spawner.spawn(tick_store(store.clone(), Rc::clone(&node.0.local)));
-    }
-
-    let evidence = evidence.map(|directory| (directory, crash_dump_key));
-    let disk = Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
-    let running = run(&node, Some(disk.recording(flight)), clocks, receiver, tasks);
-    Ok((node, running))
 }
 
 /// Creates the parts that a node and a client have in common.
@@ -263,17 +250,6 @@ fn run<S: ReplicatedState + 'static>(
         tasks.shutdown().await;
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
     })
-}
-
-/// Tells the driver the cluster's feature level whenever that may have risen.
-async fn follow_level(cluster: Cluster, inputs: mpsc::Sender<Input>) {
-    loop {
-        let known = cluster.identity();
-        if inputs.send(Input::Level(known.level)).await.is_err() {
-            return;
-        }
-        cluster.changed_from(known).await;
-    }
 }
 
 async fn tick_store<S: ReplicatedState>(store: Store, local: Rc<Local<S>>) {

@@ -10,7 +10,6 @@ use crate::policy::{Owner, Policy};
 use ring::digest::{SHA256, digest};
 use ringleader_api::ApiError;
 use ringleader_cluster::control::{PutError, Registry};
-use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -135,7 +134,6 @@ impl Directory {
     /// off from the control plane.
     pub(super) fn is_stale(&self) -> bool {
         self.registry.updated().is_none_or(|it| it.elapsed() >= STALE_AFTER)
-            && self.registry.node().cluster().identity().level >= FeatureLevel::THIRD
     }
 
     /// Returns a snapshot of this server's local copy of the directory, which may be out of date.

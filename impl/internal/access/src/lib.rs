@@ -153,13 +153,7 @@ impl Access {
         let policy = Policy::parse(text, owner)?;
         let Place { region, account } = &self.service.place;
         policy.check_place(region, &self.other_regions.borrow(), account)?;
-        match policy.warnings.first() {
-            // An earlier release could not read the policy, and would deny its users everything.
-            Some(warning) if !self.service.has_level_7() => {
-                Err(format!("{warning}; such a policy needs feature level 7"))
-            }
-            Some(_) | None => Ok(policy.warnings),
-        }
+        Ok(policy.warnings)
     }
 
     /// In Prometheus's text format.

@@ -189,16 +189,9 @@ async fn apply(
             read_units: reads.unwrap_or(old.read_units),
             write_units: writes.unwrap_or(old.write_units),
         };
-        if admission.service.has_level_7() {
-            let replica = Replica { table: source.table.clone(), id: replication.view.own };
-            return admission
-                .scale_replica(&change, replica, Step::Scale(source.index.clone(), new))
-                .await;
-        }
-        if new.read_units < old.read_units || new.write_units < old.write_units {
-            let message = "below feature level 7, a decrease would reach the other regions";
-            return Err(ApiError::new(ErrorKind::ResourceInUse, message));
-        }
+        let replica = Replica { table: source.table.clone(), id: replication.view.own };
+        let step = Step::Scale(source.index.clone(), new);
+        return admission.scale_replica(&change, replica, step).await;
     }
     admission.update_table(&change).await.map(drop)
 }

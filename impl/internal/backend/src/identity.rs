@@ -1,17 +1,22 @@
 //! Assigns the cluster's id, raises its feature level, and keeps both in the store.
 //!
-//! The leader of group 0 proposes one log entry for both, once every member of every group has reported
-//! that it supports the level. The other nodes learn the result by applying that entry, or from a peer.
+//! The leader of group 0 proposes one log entry for both, once every member runs a release that
+//! supports the level. The other nodes learn the result by applying that entry, or from a peer.
+//!
+//! A node never runs below [`FeatureLevel::OLDEST`], even if its directory is older. It needs no
+//! entry for that level, because it exchanges nothing with a release that lacks it.
 
 use ringleader_cluster::control::Registry;
 use ringleader_cluster::store;
 use ringleader_group_state::NodeState;
-use ringleader_node::{Cluster, Hosted, Node};
-use ringleader_protocols::control::{self, NodeRecord};
+use ringleader_node::{Cluster, Hosted};
+use ringleader_protocols::control;
+use ringleader_protocols::host::NodeId;
 use ringleader_replica::Role;
 use ringleader_system::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
 use ringleader_system::{Random, Work, blocking};
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -21,11 +26,10 @@ use tokio::time::sleep;
 const ROUTER_CONNECTION_MAX: Duration = Duration::from_secs(2);
 
 /// Runs until the cluster has an id and the highest level that this release supports.
-pub(crate) async fn settle(registry: Registry, replicas: Vec<Hosted<NodeState>>) {
+pub(crate) async fn settle(registry: Registry, first: Hosted<NodeState>) {
     let (node, cluster) = (registry.node(), registry.node().cluster());
-    let first = &replicas[0];
     while !cluster.is_settled() {
-        if first.handle.status().role == Role::Leader && may_raise(&registry, &replicas).await {
+        if first.handle.status().role == Role::Leader && may_raise(&registry).await {
             let id = ClusterId::from_bytes(Random::secret());
             let id = cluster.identity().cluster.unwrap_or(id);
             let entry = ringleader_group_state::cluster::raise(Identity::new(
@@ -50,41 +54,41 @@ pub(crate) async fn settle(registry: Registry, replicas: Vec<Hosted<NodeState>>)
 /// Returns the identity that a starting node announces to its peers.
 ///
 /// A founder's new store has the highest feature level. If that founder has rejoined as a new node,
-/// however, its cluster may still have nodes of an older release, so it announces at most level 3.
+/// however, its cluster may still have nodes of an older release, so it announces the oldest level.
 pub(crate) fn at_start(stored: Identity, has_joined: bool) -> Identity {
     let is_new = has_joined && stored.cluster.is_none();
-    if is_new { Identity::new(None, stored.level.min(FeatureLevel::THIRD)) } else { stored }
+    if is_new { Identity::new(None, FeatureLevel::OLDEST) } else { stored }
 }
 
-async fn may_raise(registry: &Registry, replicas: &[Hosted<NodeState>]) -> bool {
+async fn may_raise(registry: &Registry) -> bool {
     let (node, level) = (registry.node(), registry.node().cluster().identity().level);
     // The founders of a new cluster start at the highest level, and never talk to a node of an
     // older release.
     if level >= FeatureLevel::SUPPORTED {
         return true;
     }
-    if level < FeatureLevel::THIRD {
-        return is_supported(node, &[])
-            && replicas.iter().all(|Hosted { handle, .. }| {
-                let peers = handle.status().voters.iter().filter(|&id| id != handle.id()).collect();
-                node.cluster().is_supported_by(peers, FeatureLevel::SUPPORTED)
-            });
-    }
     // The control plane has no records of routers. Give them time to connect, in case this leader
     // has only just started.
-    let was_supported = is_supported(node, &registry.nodes());
+    let all_support = || {
+        let mut records = registry.nodes();
+        records.retain(|it| it.state != control::NodeState::Removed && it.info.store != 0);
+        let mut connected = BTreeMap::from_iter(node.supported_levels());
+        connected.insert(node.id(), FeatureLevel::SUPPORTED);
+        is_supported(FeatureLevel::SUPPORTED, records.iter().map(|it| it.id), &connected)
+    };
+    let was_supported = all_support();
     sleep(ROUTER_CONNECTION_MAX).await;
-    was_supported && registry.refresh().await && is_supported(node, &registry.nodes())
+    was_supported && registry.refresh().await && all_support()
 }
 
-/// Returns whether every member that has ever run is connected, and no connected node or router
-/// runs an older release.
-fn is_supported(node: &Node<NodeState>, records: &[NodeRecord]) -> bool {
-    let connected = node.supported_levels();
-    let mut members =
-        records.iter().filter(|it| it.state != control::NodeState::Removed && it.info.store != 0);
-    members.all(|it| node.is_reachable(it.id))
-        && connected.iter().all(|(_, level)| *level >= FeatureLevel::SUPPORTED)
+/// Returns whether `level` may be used: every member that has ever run is connected, and every
+/// connected node and router supports it. `connected` includes this node.
+fn is_supported(
+    level: FeatureLevel,
+    mut members: impl Iterator<Item = NodeId>,
+    connected: &BTreeMap<NodeId, FeatureLevel>,
+) -> bool {
+    members.all(|it| connected.contains_key(&it)) && connected.values().all(|&it| it >= level)
 }
 
 /// Writes each change of the identity to the store, for as long as the node runs. A node that stops
@@ -104,5 +108,22 @@ pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_d
                 sleep(IDENTITY_RETRY_DELAY).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_level_waits_for_every_member_and_every_connected_router() {
+        let allows = |connected: &[(u64, u32)]| {
+            let connected = connected.iter().map(|it| (NodeId(it.0), FeatureLevel::new(it.1)));
+            is_supported(FeatureLevel::new(9), (0..2).map(NodeId), &connected.collect())
+        };
+        assert!(allows(&[(0, 9), (1, 9)]));
+        assert!(!allows(&[(0, 9)]), "a member is down");
+        assert!(!allows(&[(0, 9), (1, 8)]), "a member is not upgraded");
+        assert!(!allows(&[(0, 9), (1, 9), (1 << 63, 8)]), "a router is not upgraded");
     }
 }

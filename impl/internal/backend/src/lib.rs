@@ -100,7 +100,7 @@ pub fn start(
     // The driver has not run yet, so no call can arrive before the peer services below are
     // registered.
     let (service, admission) = start_service(config, node, faults);
-    spawn(identity::settle(service.registry.clone(), homes(config, &service.node)));
+    spawn(identity::settle(service.registry.clone(), service.node.group(GroupId(0), &[])));
     let agreed = Agreed::read(&config.data_dir).map_err(Failure::Storage)?;
     let settings = ClusterSettings::start(&service.registry, config, agreed);
     cluster_settings::serve(&service.node, config, Rc::clone(&settings));

@@ -52,17 +52,6 @@ const DEPTH_MAX: usize = 32;
 
 type Answer = Result<Value, ApiError>;
 
-/// Returns whether a request starts new work. Requests that only describe, list or delete do not,
-/// nor does one that turns point-in-time recovery off.
-pub(super) fn begins_work(operation: &str, body: &str) -> bool {
-    let enables =
-        |body: Value| body[recovery::SPECIFICATION]["PointInTimeRecoveryEnabled"] != false;
-    match operation {
-        "UpdateContinuousBackups" => serde_json::from_str(body).is_ok_and(enables),
-        _ => !["Describe", "List", "Delete"].iter().any(|it| operation.starts_with(it)),
-    }
-}
-
 /// Converts milliseconds since 1970 to a JSON number of seconds.
 #[expect(clippy::cast_precision_loss, reason = "no time has 53 bits of milliseconds")]
 fn seconds(unix_ms: u64) -> Value {

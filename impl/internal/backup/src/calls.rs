@@ -24,9 +24,6 @@ const DELETION_MAX: Duration = Duration::from_secs(5);
 
 const LEADERS_CACHED_MAX: usize = 1 << 16;
 
-const NEEDS_LEVEL_4: &str = "Backups, exports and imports need feature level 4. The cluster reaches it \
-                             once every node runs this release.";
-
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     /// An operation of the API.
@@ -85,20 +82,14 @@ pub(super) fn serve(backups: &Rc<Backups>) {
 }
 
 impl Backups {
-    /// Answers an operation of the API. `None` if it only asks, and the cluster cannot have backups yet.
-    pub async fn answer(&self, operation: &str, body: &[u8]) -> Option<Result<Vec<u8>, ApiError>> {
-        let invalid = |message: &str| Some(Err(ApiError::new(ErrorKind::Validation, message)));
+    /// Answers an operation of the API.
+    pub async fn answer(&self, operation: &str, body: &[u8]) -> Result<Vec<u8>, ApiError> {
         if body.len() > BODY_BYTES_MAX {
-            return invalid(&format!("The request is longer than {BODY_BYTES_MAX} bytes"));
+            let message = format!("The request is longer than {BODY_BYTES_MAX} bytes");
+            return Err(ApiError::new(ErrorKind::Validation, message));
         }
         let (operation, body) = (operation.to_owned(), String::from_utf8_lossy(body).into_owned());
-        if let Err(error) = self.await_level().await {
-            return Some(Err(error));
-        }
-        if !self.is_supported() {
-            return invalid(NEEDS_LEVEL_4).filter(|_| super::api::begins_work(&operation, &body));
-        }
-        Some(self.ask_coordinator(&Request::Api { operation, body }).await.map(String::into_bytes))
+        self.ask_coordinator(&Request::Api { operation, body }).await.map(String::into_bytes)
     }
 
     /// Returns the state of all archived tables and jobs, as JSON.
@@ -139,23 +130,10 @@ impl Backups {
             status.ok()?.filter(|it| it.journal.is_deleting)?;
             self.ask_coordinator(&Request::Deleting(table, name.clone())).await.ok()
         };
-        if self.is_supported() {
-            let _ = paced_timeout(DELETION_MAX, wait).await;
-        }
-    }
-
-    /// Waits until this node knows the cluster's feature level. A node that has just joined assumes
-    /// level 3 until a peer greets it. The greeting precedes the check of the node's clock, so
-    /// waiting for that check is enough.
-    async fn await_level(&self) -> Result<(), ApiError> {
-        if self.is_supported() { Ok(()) } else { self.service.router.await_clock().await }
+        let _ = paced_timeout(DELETION_MAX, wait).await;
     }
 
     pub(super) async fn ask_coordinator(&self, request: &Request) -> Result<String, ApiError> {
-        self.await_level().await?;
-        if !self.is_supported() {
-            return Err(ApiError::new(ErrorKind::Validation, NEEDS_LEVEL_4));
-        }
         let mut retries = Retries::default();
         loop {
             if let Some(answer) = self.ask_leader(request).await {

@@ -62,10 +62,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
     let leads = || node.leader(BACKUP_CATALOG_GROUP) == Some(node.id());
     loop {
         sleep(INTERVAL).await;
-        if !leads()
-            || !backups.is_supported()
-            || backups.service.router.await_clock().await.is_err()
-        {
+        if !leads() || backups.service.router.await_clock().await.is_err() {
             continue;
         }
         let backup_catalog = match BackupCatalog::load(&backups).await {

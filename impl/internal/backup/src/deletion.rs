@@ -20,7 +20,7 @@ impl Coordinator {
         task: &Task,
     ) -> Result<(), Error> {
         let series = table.series.as_ref().map_or(0, |it| it.id.number);
-        if self.backups.service.has_level_7() && task.freezes_in.get() != Some(series) {
+        if task.freezes_in.get() != Some(series) {
             self.backups
                 .change(self.backups.service.router.home(&table.name), Operation::Freeze(table.id))
                 .await?;
@@ -31,11 +31,9 @@ impl Coordinator {
 
     /// Freezes the partitions of a deleted table, and then begins its system backup.
     pub(super) async fn begin_system_backup(&self, table: &Archived) -> Result<(), Error> {
-        if self.backups.service.has_level_7() {
-            let walk = self.command_all(table, &Operation::Freeze(table.id)).await?;
-            if !may_begin_system_backup(walk.groups.values().map(|it| it.journal.is_deleting)) {
-                return Err(Error::Passing("the deletion of the table was undone".to_owned()));
-            }
+        let walk = self.command_all(table, &Operation::Freeze(table.id)).await?;
+        if !may_begin_system_backup(walk.groups.values().map(|it| it.journal.is_deleting)) {
+            return Err(Error::Passing("the deletion of the table was undone".to_owned()));
         }
         let kind =
             Kind::Backup { name: format!("{}$DeletedTableBackup", table.name), is_system: true };
@@ -56,7 +54,6 @@ impl Coordinator {
         let is_in_doubt = walk.groups.get(&home).is_some_and(|it| !it.journal.is_deleting)
             && walk.groups.values().any(|it| it.journal.is_deleting);
         if is_in_doubt
-            && backups.service.has_level_7()
             && backups
                 .status(home, table.id, Consistency::Strong)
                 .await?

@@ -265,9 +265,7 @@ impl Coordinator {
     fn new_attempt(&self, job: &Job) -> Option<u32> {
         let is_of_earlier_era = job.writer.as_ref().is_some_and(|it| it.era != self.era());
         let may_have_written = job.has_begun_again || is_of_earlier_era;
-        // An earlier release would not find the files.
-        (may_have_written && self.backups.service.has_level_7())
-            .then(|| u32::from_le_bytes(Random::secret()))
+        may_have_written.then(|| u32::from_le_bytes(Random::secret()))
     }
 
     async fn begin(&self, job: &Job) -> Result<(), Error> {
@@ -421,15 +419,9 @@ impl Coordinator {
                 };
                 let archive = self.backups.archive()?;
                 archive.write_json(&backup_manifest(&job.id), &backup).await?;
-                // Write the entry only from feature level 7 on. An earlier release would delete the
-                // backup but leave its entry behind.
-                if self.backups.service.has_level_7() {
-                    let entry = catalog::Entry {
-                        table: job.table_name().to_string(),
-                        name: Some(backup.name),
-                    };
-                    archive.write_entry(&backup_folder(&job.id), &entry).await?;
-                }
+                let entry =
+                    catalog::Entry { table: job.table_name().to_string(), name: Some(backup.name) };
+                archive.write_entry(&backup_folder(&job.id), &entry).await?;
                 Ok(())
             }
             Kind::Export { bucket, export } => {

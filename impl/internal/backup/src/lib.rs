@@ -82,7 +82,6 @@ use ringleader_config::archive::{NamedBucket, S3};
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_system::exit::Failure;
 use ringleader_system::task::spawn_until_stopped;
-use ringleader_wire::cluster::FeatureLevel;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -227,11 +226,6 @@ impl Backups {
             documents.tables.values().any(|it| it.guard.is_some() || is_archived(it))
                 || !it.jobs.borrow().is_empty()
         })
-    }
-
-    /// Returns whether every node supports the commands that backups use.
-    fn is_supported(&self) -> bool {
-        self.service.node.cluster().identity().level >= FeatureLevel::FOURTH
     }
 
     fn archive(&self) -> Result<&Archive, archive::Error> {

@@ -171,10 +171,8 @@ impl Coordinator {
 
     async fn send(&self, job: &Job, group: GroupId, mut batch: &[Entry]) -> Result<(), Error> {
         let (router, name) = (&self.backups.service.router, job.table_name());
-        let operation =
-            if self.backups.service.has_level_7() { Operation::LoadSome } else { Operation::Load };
         loop {
-            let load = operation(
+            let load = Operation::LoadSome(
                 name.clone(),
                 job.table.description.id,
                 batch.iter().map(|it| it.1.clone()).collect(),

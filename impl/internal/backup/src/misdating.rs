@@ -12,8 +12,7 @@ use super::records::Archived;
 use super::table::Gap;
 use ringleader_archive as archive;
 use ringleader_archive::manifest::{Round, Window, round_manifest};
-use ringleader_cluster::clock::unix_ms;
-use ringleader_cluster::service::retimestamping::may_retimestamp;
+use ringleader_cluster::clock::{self, unix_ms};
 use ringleader_protocols::backup::retention::spare;
 use ringleader_table::check::{self, AHEAD_MAX_MS};
 use ringleader_table::request::Operation;
@@ -30,7 +29,7 @@ impl Coordinator {
         walk: &Walk,
     ) -> Result<bool, Error> {
         let (service, now_ms) = (&self.backups.service, unix_ms());
-        if !may_retimestamp(&service.node) {
+        if !clock::is_settled() {
             return Ok(false);
         }
         let is_ahead = |unix_ms: u64| unix_ms > now_ms + AHEAD_MAX_MS;

@@ -380,9 +380,7 @@ impl Coordinator {
         let Some(round) = &series.unpublished else { return Ok(()) };
         let archive = self.backups.archive()?;
         archive.write_json(&round_manifest(series.id, series.timeline.round - 1), round).await?;
-        // Write the entry only from feature level 7 on. An earlier release would delete the series
-        // but leave its entry behind.
-        if series.window.is_none() && round.window.is_some() && self.backups.service.has_level_7() {
+        if series.window.is_none() && round.window.is_some() {
             let table = round.schema.description.definition.name.to_string();
             archive
                 .write_entry(&series_folder(series.id), &catalog::Entry { table, name: None })

@@ -32,7 +32,7 @@ pub use pass::{Progress, Stage};
 
 use messages::{Request, Response};
 use pass::Pass;
-use ringleader_api::{ApiError, ErrorKind};
+use ringleader_api::ApiError;
 use ringleader_backup::Backups;
 use ringleader_cluster::service::Service;
 use ringleader_cluster::service::comparison::unavailable;
@@ -87,10 +87,6 @@ pub async fn progress(service: &Service) -> Result<Progress, ApiError> {
 
 async fn ask_leader(service: &Service, request: &Request) -> Result<Progress, ApiError> {
     let registry = &service.registry;
-    if !registry.has_history() {
-        let message = "a check needs feature level 6, which the cluster reaches once every node runs this release";
-        return Err(ApiError::new(ErrorKind::Validation, message));
-    }
     let leader = registry.refresh().await.then(|| registry.leader()).flatten();
     let leader = leader.ok_or_else(|| unavailable("the control plane does not answer"))?;
     let Response::Progress(progress) = messages::ask(&service.node, leader, request).await? else {

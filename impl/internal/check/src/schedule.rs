@@ -94,7 +94,6 @@ impl Checker {
     pub(super) fn leads(&self) -> bool {
         let node = &self.service.node;
         node.leader(GroupId::CONTROL) == Some(node.id())
-            && self.service.registry.has_history()
             && node.with_host(Host::is_recovering) == Some(false)
     }
 

@@ -17,11 +17,9 @@ pub use compare::start;
 use ringleader_protocols::clock::votes::{Moment, Timekeeper, other_time_ms};
 use ringleader_protocols::clock::{SKEW_MAX_MS, hold_ms};
 use ringleader_protocols::history::{Ground, may_discard};
-use ringleader_protocols::host::NodeId;
 use ringleader_system::faults::wall_offset_ms;
 use ringleader_system::{self as system, since_boot_ms};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 
@@ -82,9 +80,6 @@ struct Findings {
     /// A description of how the machines' clocks differ, while the running nodes are split between
     /// two times.
     disagreement: RefCell<Option<String>>,
-    /// The peers that did not offer the clock service when they were last asked, because they run
-    /// an earlier release.
-    earlier_peers: RefCell<BTreeSet<NodeId>>,
 }
 
 thread_local! {
@@ -106,11 +101,7 @@ fn keeper() -> Timekeeper {
 }
 
 fn moment() -> Moment {
-    Moment {
-        now: since_boot_ms(),
-        own_ms: own_ms(),
-        has_earlier_peer: has_peer_of_earlier_release(),
-    }
+    Moment { now: since_boot_ms(), own_ms: own_ms() }
 }
 
 /// Applies `change` to the timekeeper, and publishes the result to the other threads.
@@ -214,20 +205,6 @@ pub fn deviation() -> Option<String> {
 fn ahead(ms: i64) -> String {
     let seconds = ms.unsigned_abs().saturating_add(500) / 1_000;
     format!("{seconds} s {}", if ms < 0 { "behind" } else { "ahead" })
-}
-
-/// Returns whether a peer runs a release that predates clock comparison. The feature level does not
-/// show this, because no level was added for it.
-pub fn has_peer_of_earlier_release() -> bool {
-    findings(|it| !it.earlier_peers.borrow().is_empty())
-}
-
-/// Records whether a peer runs a release that predates clock comparison.
-pub fn note_release(peer: NodeId, is_earlier: bool) {
-    findings(|it| {
-        let mut peers = it.earlier_peers.borrow_mut();
-        if is_earlier { peers.insert(peer) } else { peers.remove(&peer) }
-    });
 }
 
 /// How far the node's own clock is ahead of the reference, in the text format of Prometheus.

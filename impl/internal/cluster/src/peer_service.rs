@@ -1,10 +1,5 @@
 //! The services that nodes and routers offer each other on the peer port.
 
-use ringleader_group_state::NodeState;
-use ringleader_node::Node;
-use ringleader_protocols::host::NodeId;
-use ringleader_wire::cluster::FeatureLevel;
-
 /// A service on the peer port. The numbers are part of the wire format: they never change, and are
 /// never reused.
 #[derive(Clone, Copy, Debug)]
@@ -65,11 +60,4 @@ impl From<PeerService> for u8 {
     fn from(service: PeerService) -> Self {
         service as Self
     }
-}
-
-/// Returns whether a connected peer runs a release from before feature level 4, which may lack the
-/// services for clocks, health and recovery. A refused call is not enough to tell, because a busy
-/// or starting peer refuses calls too.
-pub fn has_few_services(node: &Node<NodeState>, peer: NodeId) -> bool {
-    node.supported_levels().iter().any(|&(id, level)| id == peer && level < FeatureLevel::FOURTH)
 }

@@ -115,7 +115,7 @@ impl Router {
     }
 
     pub fn encoder(&self) -> Encoder {
-        Encoder::new(self.0.node.cluster(), self.0.era.get(), self.0.index_lag)
+        Encoder::new(self.0.era.get(), self.0.index_lag)
     }
 
     /// Raises the era that is recorded in the tables that this process creates. The era never

@@ -99,10 +99,7 @@ impl Service {
             }
             Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
-                // Refuse a start key at the end of the queried range only from level 7 on, because
-                // a node of an earlier release may still return such a key.
-                let is_past_end =
-                    query.start.as_ref().is_some_and(|it| query.ends_at(it)) && self.has_level_7();
+                let is_past_end = query.start.as_ref().is_some_and(|it| query.ends_at(it));
                 let (page, consumed) = Box::pin(self.query(router, query)).await?;
                 if is_past_end {
                     return Err(Refusal::Read(ReadError::StartOutside).into());

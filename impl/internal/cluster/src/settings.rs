@@ -21,7 +21,6 @@ use ringleader_config::agreed::{Agreed, FILE, KEY, Values};
 use ringleader_protocols::host::NodeId;
 use ringleader_system::task::{concurrently, spawn_until_stopped};
 use ringleader_system::{Work, blocking, paced_timeout};
-use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -44,7 +43,7 @@ const KEYS_INTERVAL: Duration = Duration::from_secs(2);
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// A node's report of its settings. An older release reports only the first field.
+/// A node's report of its settings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
@@ -59,7 +58,7 @@ pub struct Report {
     kv_timeout_ms: u64,
     /// The values with which the node was started.
     running: Option<Values>,
-    /// Whether the node's release resizes all groups when `copies` changes.
+    /// Always true. The previous release refuses to change `copies` unless every node says so.
     follows_copies: bool,
 }
 
@@ -131,11 +130,8 @@ impl ClusterSettings {
     /// is so once a peer has answered. If none answers in time, the node trusts its store, provided
     /// that the store has been part of the cluster.
     pub fn is_known(&self) -> bool {
-        let has_history = || {
-            self.registry.revision() > 0
-                || self.registry.node().cluster().identity().level < FeatureLevel::THIRD
-        };
-        self.has_heard.get() || self.started.elapsed() >= PEER_TIMEOUT && has_history()
+        self.has_heard.get()
+            || self.started.elapsed() >= PEER_TIMEOUT && self.registry.revision() > 0
     }
 
     /// Waits for [`Self::is_known`], for about as long as a request waits for a leader. It waits

@@ -238,14 +238,11 @@ impl Directory<'_> {
         toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
 
-    /// Records the current format in `node.toml`. Call this before removing a tree, because an
-    /// earlier release would mistake a missing tree for an empty one.
+    /// Records the current format and feature level in `node.toml`, so that older releases refuse
+    /// the directory. Call this before writing anything else: they would mistake a missing tree for
+    /// an empty one, and cannot apply this release's log entries.
     fn mark_format(&self) -> Result<(), Failure> {
-        let marker = self.read_marker()?;
-        if marker.format.is_none() {
-            self.write_identity(&marker.with_current_format())?;
-        }
-        Ok(())
+        self.read_marker()?.upgraded().map_or(Ok(()), |it| self.write_identity(&it))
     }
 
     fn failed(&self, action: &str, error: impl Display) -> Failure {

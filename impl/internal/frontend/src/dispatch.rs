@@ -112,10 +112,8 @@ impl Server {
                 if let Some((admission, request)) = admission.zip(request.insights()) {
                     return admission.insights(&request).await;
                 }
-                if let Some(body) = request.backup_body()
-                    && let Some(answer) = self.backups.answer(request.operation(), body).await
-                {
-                    return answer;
+                if let Some(body) = request.backup_body() {
+                    return self.backups.answer(request.operation(), body).await;
                 }
                 let table = match request.table() {
                     Some(name) => service.table(name, Consistency::Strong).await.map(Some),

@@ -150,9 +150,6 @@ impl Global {
         petition: Petition,
     ) -> Result<Consent, ApiError> {
         let by_user = |consent| self.host()?.judge_for(region, &petition).map(|()| consent);
-        if !self.service.has_level_7() {
-            return by_user(Consent::NotKnown);
-        }
         let asking = Box::pin(self.call(region, Request::Judge(Box::new(petition.clone()))));
         let response = match petition.purpose {
             Purpose::Create => asking.await,

@@ -49,7 +49,6 @@ fn before(rows: &[Row], until: Option<&[u8]>) -> usize {
 
 impl Global {
     pub(super) async fn reader(&self, replica: &Replica) -> Result<Reader<'_>, ApiError> {
-        self.check_level()?;
         let table = self.table(&replica.table).await?;
         let table = table.filter(|it| {
             it.options.replication.as_ref().is_some_and(|it| it.view.own == replica.id)

@@ -92,13 +92,11 @@ impl Global {
     ) -> Result<(), ApiError> {
         let mut merged = known.clone();
         merged.merge(&other);
-        let step = if self.service.has_level_7() { Step::Learn } else { Step::Merge };
-        if merged == *known { Ok(()) } else { self.change(replica, step(other)).await }
+        if merged == *known { Ok(()) } else { self.change(replica, Step::Learn(other)).await }
     }
 
     pub(super) async fn remove(&self, own: &Replica, removal: Removal) -> Result<(), ApiError> {
-        let step = if self.service.has_level_7() { Step::Remove } else { earlier_step };
-        self.change(own, step(removal)).await
+        self.change(own, Step::Remove(removal)).await
     }
 
     /// Makes sure that all partitions of a table have its replicas and settings.
@@ -155,7 +153,7 @@ impl Global {
             return time.map_or_else(reconciliation, Turn::collection);
         };
         let jobs = self.jobs.borrow();
-        Turn::exchange(&known.membership(), peer, self.service.has_level_7(), |other| {
+        Turn::exchange(&known.membership(), peer, |other| {
             let running = jobs.get(&Job { kind: Duty::Exchange(other), ..job.clone() });
             running.is_some_and(|it| it.contact.borrow().heard_of.contains(&peer))
         })
@@ -195,9 +193,6 @@ impl Global {
             }
             Call::Learn => {
                 self.merge(own, &it.known, it.answer.take().ok_or_else(not_understood)?).await?;
-            }
-            Call::Recall(_) if !self.service.registry.has_history() => {
-                return Ok(Reply::Remembered(None));
             }
             Call::Recall(peer) => return self.acquaintance(own, peer).await.map(Reply::Remembered),
             Call::Vouch(peer) => {

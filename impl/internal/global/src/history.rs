@@ -11,10 +11,9 @@ use super::messages::{Request, Response, Vouched};
 use super::signature::SKEW_MS_MAX;
 use super::{Global, unavailable};
 use ringleader_api::ApiError;
-use ringleader_cluster::clock::unix_ms;
+use ringleader_cluster::clock::{self, unix_ms};
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::router::encoding::not_understood;
-use ringleader_cluster::service::retimestamping::may_retimestamp;
 use ringleader_protocols::global::MemberId;
 use ringleader_protocols::history::{Acquaintance, Mark};
 use ringleader_table::check::AHEAD_MAX_MS;
@@ -26,6 +25,7 @@ use tokio::time::sleep;
 /// The pause before a region that has lost its replica is asked again.
 pub(super) const PAUSE: Duration = Duration::from_secs(3);
 
+/// The refusal of a region that runs an older release.
 const BELOW_LEVEL: &str = "it has not reached feature level 6";
 
 /// A replica, and the name of its region.
@@ -45,10 +45,6 @@ fn latest_sound_us(shift: u64) -> u64 {
 }
 
 impl Global {
-    pub(super) fn check_level(&self) -> Result<(), ApiError> {
-        self.service.registry.has_history().then_some(()).ok_or_else(|| unavailable(BELOW_LEVEL))
-    }
-
     pub(super) fn is_comparing(&self) -> bool {
         self.service.registry.may_have_gone_back()
     }
@@ -86,7 +82,6 @@ impl Global {
         sender: MemberId,
         known: Option<Acquaintance>,
     ) -> Result<Vouched, ApiError> {
-        self.check_level()?;
         let own = self.judge(known).await?;
         let replication = self.table(&replica.table).await?.and_then(|it| it.options.replication);
         Ok(Vouched {
@@ -104,7 +99,6 @@ impl Global {
         own: &Replica,
         (peer, region): Peer<'_>,
     ) -> Result<Vouched, ApiError> {
-        self.check_level()?;
         let request = Request::Vouch(
             Replica { id: peer, ..own.clone() },
             own.id,
@@ -145,9 +139,9 @@ impl Global {
 
     /// If a wrong clock has put a group's stamps in the future, returns the offset to add to new
     /// stamps so that they are later than the existing ones.
-    pub(super) fn needed_shift(&self, share: &Share<'_>) -> Option<u64> {
+    pub(super) fn needed_shift(share: &Share<'_>) -> Option<u64> {
         let is_ahead = share.latest > latest_sound_us(share.replication?.shift());
-        (is_ahead && may_retimestamp(&self.service.node))
+        (is_ahead && clock::is_settled())
             .then(|| share.latest.saturating_sub(unix_ms().saturating_mul(1_000)))
     }
 
@@ -160,7 +154,7 @@ impl Global {
         for (peer, member) in view.peers() {
             self.vouch(&job.replica, (peer, &member.region)).await?;
         }
-        if let Some(shift) = self.with_share(job, |it| self.needed_shift(&it)) {
+        if let Some(shift) = self.with_share(job, |it| Self::needed_shift(&it)) {
             let (table, seconds) = (job.replica.table.as_str(), shift / 1_000_000);
             tracing::warn!(
                 table,

@@ -62,7 +62,7 @@ impl Global {
     fn needed(&self, share: Share<'_>) -> Vec<Duty> {
         let Share { outbox, replication, is_home, has_garbage, .. } = share;
         let mut kinds = Duty::all(outbox, replication.map(|it| &it.view), is_home);
-        kinds.extend(self.needed_shift(&share).map(|_| Duty::Shift));
+        kinds.extend(Self::needed_shift(&share).map(|_| Duty::Shift));
         if has_garbage || outbox.next - outbox.needed_from() > self.backlog_bytes_max() {
             kinds.push(Duty::Tidy);
         }
@@ -143,11 +143,7 @@ impl Global {
             let result = match job.kind {
                 Duty::SendLog(peer) => Box::pin(self.send_log(job, running, peer)).await,
                 Duty::SendPasses(peer) => Box::pin(self.send_pass(job, running, peer)).await,
-                Duty::Tidy => {
-                    let tidy =
-                        if self.service.has_level_7() { Step::TidyInTurn } else { Step::Tidy };
-                    self.propose(job, tidy(self.backlog_bytes_max())).await
-                }
+                Duty::Tidy => self.propose(job, Step::TidyInTurn(self.backlog_bytes_max())).await,
                 Duty::Shift => Box::pin(self.shift(job)).await,
                 Duty::Exchange(_) | Duty::Reconcile | Duty::Collect => {
                     Box::pin(self.coordinate(job, running)).await

@@ -18,7 +18,6 @@ use ringleader_system::workers;
 use ringleader_table::global::{Answer, Record, Replica, Step, schema_for};
 use ringleader_table::partition::{Schema, token_of};
 use ringleader_table::request;
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::BTreeMap;
 
 pub(super) const PROTECTED: &str = "the replica is protected against deletion";
@@ -50,12 +49,10 @@ impl Global {
         };
         let (signature, (region, request)) = workers::run(length, open).await?;
         let here = &self.service.place.region;
-        let response = if region != *here {
-            Response::Refused(format!("its address in `regions` leads to the region {here}"))
-        } else if self.service.node.cluster().identity().level < FeatureLevel::FIFTH {
-            Response::Unavailable("it has not reached feature level 5".to_owned())
-        } else {
+        let response = if region == *here {
             self.respond(request).await.unwrap_or_else(Response::from)
+        } else {
+            Response::Refused(format!("its address in `regions` leads to the region {here}"))
         };
         messages::encode(&response).map(|it| signature.sign_answer(it))
     }
@@ -223,9 +220,8 @@ impl Global {
         sender: MemberId,
         (group, records): (GroupId, Vec<Record>),
     ) -> Result<Vec<Record>, ApiError> {
-        let apply = if self.service.has_level_7() { Step::ApplySome } else { Step::Apply };
         let (router, operation) =
-            (&self.service.router, command(replica, apply(sender, records.clone())));
+            (&self.service.router, command(replica, Step::ApplySome(sender, records.clone())));
         match Box::pin(router.write_in(group, operation)).await? {
             Some(request::Answer::Global(Answer::Done)) => Ok(Vec::new()),
             Some(request::Answer::Global(Answer::Locked(at))) => {

@@ -44,7 +44,7 @@ impl Global {
             .map_or(&self.links.relayed_batches, |it| &it.batches)
             .acquire()
             .await;
-        let query = self.service.router.encoder().read(&request::Read::Global(read))?;
+        let query = encoding::query(&request::Read::Global(read), &[])?;
         let bytes = done(self.service.node.read_eventual(job.group, &[], query).await)?;
         let found = workers::run(bytes.len(), move || encoding::found(&bytes)).await?;
         let request::Found::Global(Found::Records { records, receipt, logged_ms }) = found else {

@@ -26,7 +26,7 @@ fn encoded(identity: Identity) -> Vec<u8> {
 /// Returns the identity that the applied entries have recorded.
 pub(crate) fn recorded<E: Engine>(tables: &Tables<E>) -> Result<Identity, StateError> {
     match tables.cluster_record().map_err(state_error::<E>)? {
-        None => Ok(Identity::new(None, FeatureLevel::FIRST)),
+        None => Ok(Identity::new(None, FeatureLevel::new(1))),
         Some(record) => codec::decode(&record, COMMAND_LENGTH_MAX).map_err(StateError::new),
     }
 }

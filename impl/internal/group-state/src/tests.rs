@@ -45,7 +45,7 @@ fn a_replica_stops_at_a_level_that_it_does_not_support() {
 #[test]
 fn the_first_cluster_id_stays_and_the_level_never_falls() {
     let mut state = state();
-    assert_eq!(state.identity().unwrap(), Identity::new(None, FeatureLevel::FIRST));
+    assert_eq!(state.identity().unwrap(), Identity::new(None, FeatureLevel::new(1)));
     state.apply(LogIndex(1), &raise(identity(1, 2))).unwrap();
     state.apply(LogIndex(2), &raise(identity(2, 1))).unwrap();
     // After a restart the replica applies the entries above its checkpoint again.

@@ -1,5 +1,4 @@
-//! Counts the groups from the nodes' own replicas, when the control plane is down or its leader runs an earlier
-//! release.
+//! Counts the groups from the nodes' own replicas, when the control plane is down.
 
 use super::{Monitor, Node, probe};
 use bytes::Bytes;
@@ -7,7 +6,7 @@ use ringleader_cluster::control::census::{Census, Evidence};
 use ringleader_cluster::control::messages::{decode, encode};
 use ringleader_cluster::peer_service::PeerService;
 use ringleader_group_state::NodeState;
-use ringleader_protocols::control::{GroupHealth, MemberHealth, PartitionView, ReplicaView, Task};
+use ringleader_protocols::control::{GroupHealth, MemberHealth, Task};
 use ringleader_protocols::host::{GroupId, Member, NodeId};
 use ringleader_replica::host::Host;
 use ringleader_system::paced_timeout;
@@ -46,31 +45,16 @@ fn of_replica(host: &Host<NodeState>, id: GroupId) -> Option<GroupHealth> {
         .then(|| group(id, host.leader(id), raft.voters().iter().filter_map(member).collect()))
 }
 
-fn of_partition(view: &PartitionView) -> GroupHealth {
-    let member = |it: &ReplicaView| voter(it.node, it.is_log);
-    let mut group = group(view.group, view.leader, view.replicas.iter().map(member).collect());
-    let joining = view.joining.as_ref().map(|it| MemberHealth { is_changing: true, ..member(it) });
-    group.members.extend(joining);
-    group
-}
-
 /// Returns the health of a home group or the control group, from the registry's cached record. The
-/// record does not name a leader, so if `presume_leader` is set, any member that has answered is
-/// taken as the leader.
-fn of_record(
-    monitor: &Monitor,
-    id: GroupId,
-    evidence: &Evidence,
-    presume_leader: bool,
-) -> Option<GroupHealth> {
+/// record does not name a leader.
+fn of_record(monitor: &Monitor, id: GroupId) -> Option<GroupHealth> {
     let record = monitor.registry.group(id)?;
     let member = |it: &Member| MemberHealth {
         is_changing: matches!(record.task, Task::Add { slot, .. } | Task::Remove { slot, .. } if slot == it.slot),
         ..voter(it.node, record.logs.contains(it.slot))
     };
     let members: Vec<_> = record.roster.members.iter().map(member).collect();
-    let leader = members.iter().map(|it| it.node).find(|it| evidence.answered.contains_key(it));
-    Some(group(id, leader.filter(|_| presume_leader), members))
+    Some(group(id, None, members))
 }
 
 async fn listings(node: &Node, evidence: &Evidence) -> BTreeMap<NodeId, Listing> {
@@ -84,24 +68,19 @@ async fn listings(node: &Node, evidence: &Evidence) -> BTreeMap<NodeId, Listing>
     concurrently(evidence.answered.keys().map(call).collect()).await.into_iter().flatten().collect()
 }
 
-/// Takes a census from the nodes' own listings. If `partitions` is `None`, the census misses any
-/// partition whose nodes all fail to answer.
-pub(super) async fn census(
-    monitor: &Monitor,
-    evidence: &Evidence,
-    partitions: Option<&[PartitionView]>,
-) -> Census {
+/// Takes a census from the nodes' own listings. It misses any partition whose nodes all fail to
+/// answer.
+pub(super) async fn census(monitor: &Monitor, evidence: &Evidence) -> Census {
     let listings = listings(&monitor.node, evidence).await;
     // The sources are added from least to most reliable, so a later entry for a group replaces an
     // earlier one.
     let mut groups: Vec<_> = monitor.homes.iter().map(|&id| group(id, None, Vec::new())).collect();
     let cached = monitor.homes.iter().chain([&GroupId::CONTROL]);
-    groups.extend(cached.filter_map(|&id| of_record(monitor, id, evidence, partitions.is_some())));
+    groups.extend(cached.filter_map(|&id| of_record(monitor, id)));
     let mut listed: Vec<_> =
         listings.iter().flat_map(|(&node, all)| all.values().map(move |it| (node, it))).collect();
     listed.sort_by_key(|(node, it)| (it.leader == Some(*node), it.leader.is_some()));
     groups.extend(listed.into_iter().map(|(_, it)| it.clone()));
-    groups.extend(partitions.into_iter().flatten().map(of_partition));
     let groups: Listing = groups.into_iter().map(|it| (it.id, it)).collect();
 
     let (mut census, records) = (Census::default(), monitor.records());

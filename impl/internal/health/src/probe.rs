@@ -3,18 +3,15 @@
 
 use super::{Monitor, Node};
 use bytes::Bytes;
-use ringleader_cluster::control::messages::decode;
-use ringleader_cluster::peer_service::{PeerService, has_few_services};
+use ringleader_cluster::peer_service::PeerService;
 use ringleader_cluster::service::notices::Condition;
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_group_state::NodeState;
-use ringleader_node::CallError;
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::host::Host;
 use ringleader_storage::store::Store;
 use ringleader_system::task::concurrently;
 use ringleader_system::{paced, paced_timeout};
-use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -176,14 +173,5 @@ pub(super) async fn all(
 async fn one(node: &Node, to: NodeId, is_fresh: bool) -> Option<Probe> {
     let request = Bytes::from_static(if is_fresh { FRESH } else { b"" });
     let answer = node.call(to, PeerService::HealthProbe.into(), request).await;
-    if !matches!(answer, Err(CallError::NotSent)) || !has_few_services(node, to) {
-        return serde_json::from_slice(&answer.ok()?).ok();
-    }
-    // A node of an earlier release has no probe service, so only check that it is running. Below
-    // feature level 3 it accepts no calls at all.
-    if node.cluster().identity().level < FeatureLevel::THIRD {
-        return node.is_reachable(to).then(Probe::default);
-    }
-    let answer = node.call(to, PeerService::StoreId.into(), Bytes::new()).await.ok()?;
-    Some(Probe { store: decode::<Option<u64>>(&answer)??, ..Probe::default() })
+    serde_json::from_slice(&answer.ok()?).ok()
 }

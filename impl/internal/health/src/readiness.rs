@@ -13,7 +13,6 @@ use ringleader_core::quorum::Quorum;
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::Role;
 use ringleader_storage::store::Store;
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -48,7 +47,6 @@ impl Monitor {
     pub(super) fn mark_new_store(&self) {
         if let Some(store) = self.node.store()
             && self.registry.revision() == 0
-            && self.node.cluster().identity().level >= FeatureLevel::THIRD
         {
             store.set_record(NEW_STORE, Some(&[]));
         }
@@ -90,7 +88,11 @@ impl Monitor {
 
     /// Checks that every home group has a leader to which this server could send requests.
     fn can_serve(&self) -> Result<(), String> {
-        self.homes.iter().try_for_each(|&home| self.can_serve_home(home))
+        let served = self.homes.iter().try_for_each(|&home| self.can_serve_home(home));
+        served.map_err(|reason| match self.node.outdated_peer() {
+            Some(peer) => format!("{reason}; {peer}"),
+            None => reason,
+        })
     }
 
     fn can_serve_home(&self, home: GroupId) -> Result<(), String> {

@@ -61,8 +61,6 @@ open_enum! {
     pub(super) enum ControlPlane {
         Up = "up",
         Down = "down",
-        /// The cluster is below feature level 3, so it has only home groups.
-        Absent = "absent",
     }
 }
 

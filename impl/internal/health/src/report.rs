@@ -123,7 +123,6 @@ impl Survey {
         let full = self.nodes_with(&|it| it.disk.is_some_and(|it| it.full));
         let refusing = about("writes are refused for a full disk on", &full);
         match self.census.outlook.as_ref().map(|it| it.without_room.after("in")) {
-            // A leader of an earlier release refuses writes for any full disk.
             None => (refusing, None),
             Some(Some(groups)) => (refusing.map(|nodes| format!("{nodes}, {groups}")), None),
             Some(None) => (None, about("writes go on, but the disk is full on", &full)),

@@ -13,7 +13,6 @@ use ringleader_core::quorum::Quorum;
 use ringleader_protocols::control::{NodeRecord, NodeState};
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_system::paced_timeout;
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -70,15 +69,10 @@ impl Monitor {
             return None;
         }
         let request = Request::Outlook(evidence.clone(), evidence.full.clone());
-        if let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? {
-            return Some(Census { outlook: Some(outlook), ..*census });
-        }
-        let answer = self.registry.ask(&Request::Census(evidence.clone()), wait).await?;
-        if let Response::Census(census) = answer {
-            return Some(*census);
-        }
-        let partitions = self.registry.partitions(probe::TIMEOUT).await?;
-        Some(fallback::census(self, evidence, Some(&partitions)).await)
+        let Response::Outlook(census, outlook) = self.registry.ask(&request, wait).await? else {
+            return None;
+        };
+        Some(Census { outlook: Some(outlook), ..*census })
     }
 }
 
@@ -110,14 +104,13 @@ impl Survey {
                 .map(|it| *it.0)
                 .collect(),
         };
-        let (control_plane, census) = if node.cluster().identity().level < FeatureLevel::THIRD {
-            (ControlPlane::Absent, fallback::census(monitor, &evidence, None).await)
-        } else if let Some(census) = monitor.full_census(&evidence, confirm).await {
-            let is_up = census.available.contains(&GroupId::CONTROL);
-            (if is_up { ControlPlane::Up } else { ControlPlane::Down }, census)
-        } else {
-            (ControlPlane::Down, fallback::census(monitor, &evidence, None).await)
-        };
+        let (control_plane, census) =
+            if let Some(census) = monitor.full_census(&evidence, confirm).await {
+                let is_up = census.available.contains(&GroupId::CONTROL);
+                (if is_up { ControlPlane::Up } else { ControlPlane::Down }, census)
+            } else {
+                (ControlPlane::Down, fallback::census(monitor, &evidence).await)
+            };
         let serving =
             probes.iter().filter(|(_, probe)| !probe.has_kv_failed && !probe.is_disk_hung);
         let stores = serving.map(|(&id, probe)| (id, probe.store)).collect();
@@ -144,7 +137,7 @@ impl Survey {
     }
 
     /// Returns how many more nodes the cluster can lose, in the worst case, and still serve every
-    /// request. Returns `None` if the control leader runs an earlier release.
+    /// request. Returns `None` if the census has no groups.
     pub(super) fn survives(&self) -> Option<usize> {
         let groups = self.census.outlook.as_ref()?.survives.min(self.ring.tolerated_losses());
         // Report 0 if a link is broken, because two nodes that cannot reach each other form no

@@ -9,9 +9,7 @@
 //! ```
 //!
 //! The four messages use a frame type of their own. Once the verdict has accepted the dialer, the
-//! connection carries the frames of [`crate::frame`] and [`crate::peer`]. A node of feature level 1
-//! does not support this handshake: it opens a connection with only a [`Hello`], and closes any
-//! connection that opens with a greeting.
+//! connection carries the frames of [`crate::frame`] and [`crate::peer`].
 
 use crate::codec;
 use crate::frame::{self, FrameError, Hello, Incarnation, kind};
@@ -38,14 +36,12 @@ impl ClusterId {
     }
 
     /// The inverse of [`ClusterId::from_bytes`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 16] {
         self.0.to_be_bytes()
     }
 
     /// Returns the exclusive or of the id's two 64-bit halves.
-    #[doc(hidden)]
     #[must_use]
     #[expect(clippy::cast_possible_truncation, reason = "both halves count")]
     pub const fn folded(self) -> u64 {
@@ -74,27 +70,11 @@ impl FromStr for ClusterId {
 pub struct FeatureLevel(u32);
 
 impl FeatureLevel {
-    /// The level of the first release.
-    pub const FIRST: Self = Self(1);
-    /// Adds the cluster id, this handshake, and version 2 of the table commands.
-    pub const SECOND: Self = Self(2);
-    /// Adds groups and nodes that are created and removed at run time, and version 3 of the table
-    /// commands.
-    pub const THIRD: Self = Self(3);
-    /// Adds the commands of backups and restores.
-    pub const FOURTH: Self = Self(4);
-    /// Adds resource policies, the encryption setting of tables, and global tables.
-    pub const FIFTH: Self = Self(5);
-    /// Adds the commands that compare and repair data, and those that undo the effects of a wrong
-    /// clock.
-    pub const SIXTH: Self = Self(6);
-    /// Adds the commands that bound the work of replication and of loads, and that never restart a resend.
-    pub const SEVENTH: Self = Self(7);
-    /// Adds table generations, and the recovery steps that set a table aside or rescue outdated
-    /// items.
-    pub const EIGHTH: Self = Self(8);
+    /// The lowest level at which a server of this release runs. It refuses peers whose release does
+    /// not support this level, so it need not wait for them before it uses what the level allows.
+    pub const OLDEST: Self = Self(8);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::EIGHTH;
+    pub const SUPPORTED: Self = Self(8);
 
     /// Returns the level with this number, whether or not this release supports it.
     #[must_use]
@@ -166,11 +146,9 @@ pub enum Purpose {
     Compare,
     /// To learn which process listens at this address. The acceptor checks the secret only.
     Probe,
-    /// To send snapshot parts, which would delay heartbeats on the main link. Requires feature
-    /// level 3.
+    /// To send snapshot parts, which would delay heartbeats on the main link.
     Snapshots,
-    /// To send requests and calls, and to receive their answers on the same connection. Requires
-    /// feature level 3.
+    /// To send requests and calls, and to receive their answers on the same connection.
     Client,
 }
 
@@ -197,10 +175,8 @@ pub enum Rejection {
     /// The two nodes cannot run at the same feature level.
     #[error("the two nodes are at different feature levels: upgrade all nodes")]
     Level,
-    /// The dialer is a client, and the acceptor's cluster has no id yet, or is below feature level 3.
-    #[error(
-        "the cluster has not reached feature level 3 yet: wait for it to start, or upgrade all nodes"
-    )]
+    /// The dialer is a client, and the acceptor's cluster has no id yet.
+    #[error("the cluster has no id yet: wait for it to start")]
     Unsettled,
 }
 
@@ -225,7 +201,7 @@ pub enum Handshake {
     Verdict(Option<Rejection>, Option<Report>, Option<Proof>),
     /// The greeting used by a client, and on a connection to or from a node that has joined. It
     /// holds the ids of the dialer and the acceptor. A client that knows only an address omits the
-    /// acceptor's id. Requires feature level 3.
+    /// acceptor's id.
     NodeGreeting(NodeId, Option<NodeId>, Purpose, Report, Nonce),
 }
 

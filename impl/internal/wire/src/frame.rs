@@ -28,7 +28,7 @@ pub const MAGIC: [u8; 2] = *b"RL";
 
 /// The supported frame versions. Version 2 added [`Frame::Group`], version 3 added
 /// [`Frame::Machine`], and version 4 added [`Frame::Repair`].
-pub const VERSIONS: RangeInclusive<u8> = 1..=4;
+const VERSIONS: RangeInclusive<u8> = 1..=4;
 
 /// The length of a frame header, which consists of the magic, version, type, length and checksum.
 pub const HEADER_LENGTH: usize = 12;
@@ -52,7 +52,7 @@ pub struct Incarnation(pub u64);
 )]
 pub struct GroupNumber(pub u32);
 
-/// The first frame of a connection: the sender, and the node that it means to reach.
+/// The sender of a connection, and the node that it means to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// The node that opened the connection.
@@ -61,54 +61,6 @@ pub struct Hello {
     pub to: ReplicaId,
     /// The incarnation of the sender's process.
     pub incarnation: Incarnation,
-}
-
-/// A request that a node forwards to the leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Forward {
-    /// The incarnation of the process that waits for the answer.
-    pub incarnation: Incarnation,
-    /// The request's id, which is unique within that process.
-    pub id: u64,
-    /// The request itself.
-    pub request: ForwardRequest,
-}
-
-/// The content of a forwarded request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ForwardRequest {
-    /// Append this command, and answer with the result of applying it.
-    Write(Command),
-    /// Answer this query, in the encoding of the state machine.
-    Read(Command),
-}
-
-/// The response to a forwarded request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answered {
-    /// The incarnation of the process that sent the request.
-    pub incarnation: Incarnation,
-    /// The request's id.
-    pub id: u64,
-    /// The request's outcome.
-    pub outcome: ForwardOutcome,
-}
-
-/// The outcome of a forwarded request, which tells its sender whether it may have had an effect.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ForwardOutcome {
-    /// The state machine's answer, in its encoding.
-    Done(Command),
-    /// The receiving node is not the leader. The request has had no effect, and never will.
-    NotLeader {
-        /// The leader, if the receiving node knows it.
-        leader: Option<ReplicaId>,
-    },
-    /// The receiving node is overloaded or has stopped. The request has had no effect, and never
-    /// will.
-    Refused,
-    /// The request may or may not have taken effect, and may still take effect later.
-    Unknown,
 }
 
 /// The settings that all nodes of a cluster must have in common at their first start.
@@ -138,14 +90,10 @@ pub enum Repair {
 /// A frame between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// Opens a connection.
+    /// Opens a connection that has no handshake, as those of [`crate::machine`] do.
     Hello(Hello),
     /// A Raft message from one replica to another.
     Message(Message<Command>),
-    /// A request that a node forwards to the leader's node.
-    Forward(Forward),
-    /// The response of the leader's node to a forwarded request.
-    Answered(Answered),
     /// Selects the group to which the following frames on this connection belong. A connection
     /// starts in group 0, so the many nodes that have only that group never send this frame.
     Group(GroupNumber),
@@ -209,8 +157,7 @@ pub enum FrameError {
 pub(crate) mod kind {
     pub(super) const HELLO: u8 = 1;
     pub(super) const MESSAGE: u8 = 2;
-    pub(super) const FORWARD: u8 = 3;
-    pub(super) const ANSWERED: u8 = 4;
+    // Earlier releases have used the types 3 and 4.
     pub(super) const GROUP: u8 = 5;
     pub(super) const MACHINE: u8 = 6;
     pub(super) const REPAIR: u8 = 7;
@@ -244,8 +191,6 @@ pub fn encode_into(frame: &Frame, bytes: &mut Vec<u8>) {
     match frame {
         Frame::Hello(hello) => encode_payload(kind::HELLO, hello, bytes),
         Frame::Message(message) => encode_payload(kind::MESSAGE, message, bytes),
-        Frame::Forward(forward) => encode_payload(kind::FORWARD, forward, bytes),
-        Frame::Answered(answered) => encode_payload(kind::ANSWERED, answered, bytes),
         Frame::Group(group) => encode_payload(kind::GROUP, group, bytes),
         Frame::Machine(message) => encode_payload(kind::MACHINE, message, bytes),
         Frame::Repair(said) => encode_payload(kind::REPAIR, said, bytes),
@@ -300,8 +245,6 @@ pub fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     Ok(Some(match kind {
         kind::HELLO => Frame::Hello(codec::decode(&payload, limit)?),
         kind::MESSAGE => Frame::Message(codec::decode(&payload, limit)?),
-        kind::FORWARD => Frame::Forward(codec::decode(&payload, limit)?),
-        kind::ANSWERED => Frame::Answered(codec::decode(&payload, limit)?),
         kind::GROUP => Frame::Group(codec::decode(&payload, limit)?),
         kind::MACHINE => Frame::Machine(codec::decode(&payload, limit)?),
         kind::REPAIR => Frame::Repair(codec::decode(&payload, limit)?),

@@ -15,7 +15,7 @@
 //! | [`frame`] | the frames between nodes, and how a byte stream is split into them |
 //! | [`packet`] | the messages that the hosts on two nodes exchange about their replication groups |
 //! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
-//! | [`peer`] | the frames of feature level 3: requests for any group, and calls |
+//! | [`peer`] | the frames of requests for any group, and of calls |
 //! | [`machine`] | the messages and writes of machines other than the replication group |
 //! | [`recording`] | the file format for the latest inputs of a replica's machine |
 //! | [`full_recording`] | the file format for everything that a process's replicas wrote, sent and received |

@@ -25,7 +25,7 @@ pub const ENTRY_OVERHEAD: usize = 20;
 pub const APPEND_OVERHEAD: usize = 44;
 
 /// An upper bound on the bytes that the encoding adds to a forwarded command or to its answer.
-pub const FORWARD_OVERHEAD: usize = 64;
+const FORWARD_OVERHEAD: usize = 64;
 
 /// The maximum total length of the entries in one append, where each entry counts as its command
 /// plus [`ENTRY_OVERHEAD`]. An append with a single entry may exceed it.

@@ -48,7 +48,7 @@ impl Packet {
     /// Creates a packet from a [`crate::frame::Frame::Message`], which carries a message of a home
     /// group that has no peer list.
     #[must_use]
-    pub const fn legacy(
+    pub const fn plain(
         group: GroupId,
         from: ReplicaId,
         to: ReplicaId,
@@ -58,12 +58,12 @@ impl Packet {
     }
 
     /// Returns the group and the message if a [`crate::frame::Frame::Message`] can carry this
-    /// packet. Nodes below feature level 3 accept packets only in that form.
+    /// packet.
     ///
     /// # Errors
     /// Returns any other packet unchanged.
     #[allow(clippy::result_large_err, reason = "the error is the packet itself")]
-    pub fn into_legacy(self) -> Result<(GroupId, Message<Command>), Self> {
+    pub fn into_plain(self) -> Result<(GroupId, Message<Command>), Self> {
         match self {
             Self::Raft(Envelope { group, roster: 0, .. }, message) => Ok((group, message)),
             other @ (Self::Raft(..) | Self::Roster(..) | Self::Beat(_) | Self::Sleep(..)) => {

@@ -1,5 +1,4 @@
-//! The frames that feature level 3 adds to a connection between nodes. They are sent only to a peer that
-//! has reported that level in its handshake.
+//! The frames that carry requests, calls and the packets of hosts between nodes.
 //!
 //! Each of these frames names its own group or service, so a preceding [`Frame::Group`] does not
 //! apply to it.
@@ -63,8 +62,7 @@ pub enum Response {
     Unknown,
 }
 
-/// A frame of feature level 3 other than a [`Packet`]. The order of the variants is part of the
-/// wire format.
+/// A request, a call, an answer or a notice. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PeerFrame {
@@ -137,11 +135,11 @@ pub fn encode_packet(packet: &Packet, bytes: &mut Vec<u8>) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AnyFrame {
-    /// A frame of feature level 1 or 2.
-    Legacy(Frame),
+    /// A frame that belongs to the group that was last named on its connection.
+    Plain(Frame),
     /// A message between hosts.
     Packet(Packet),
-    /// Any other frame of feature level 3.
+    /// A request, a call, an answer or a notice.
     Peer(PeerFrame),
 }
 
@@ -152,7 +150,7 @@ pub enum AnyFrame {
 pub fn take(bytes: &mut BytesMut) -> Result<Option<AnyFrame>, FrameError> {
     let kinds = kind::PACKET..=kind::PEER;
     if !bytes.get(3).is_some_and(|found| kinds.contains(found)) {
-        return Ok(frame::take(bytes)?.map(AnyFrame::Legacy));
+        return Ok(frame::take(bytes)?.map(AnyFrame::Plain));
     }
     let Some((kind, payload)) = frame::take_payload(bytes, kinds)? else { return Ok(None) };
     Ok(Some(if kind == kind::PACKET {
@@ -170,14 +168,14 @@ mod tests {
     use ringleader_protocols::host::PeerList;
 
     #[test]
-    fn old_and_new_frames_share_a_stream_however_it_is_cut() {
+    fn all_kinds_of_frames_share_a_stream_however_it_is_cut() {
         let id = Ticket::new(Incarnation(7), 9);
         let call = PeerFrame::Call(id, 3, Payload(Bytes::from_static(b"call")));
         let packet = Packet::Roster(GroupId(200), PeerList::new(1, Vec::new()));
-        let legacy = Frame::Group(GroupNumber(2));
+        let plain = Frame::Group(GroupNumber(2));
         let mut stream = Vec::new();
         call.encode_into(&mut stream);
-        frame::encode_into(&legacy, &mut stream);
+        frame::encode_into(&plain, &mut stream);
         encode_packet(&packet, &mut stream);
 
         let (mut arrived, mut taken) = (BytesMut::new(), Vec::new());
@@ -185,7 +183,7 @@ mod tests {
             arrived.extend_from_slice(&[byte]);
             taken.extend(take(&mut arrived).unwrap());
         }
-        let sent = [AnyFrame::Peer(call), AnyFrame::Legacy(legacy), AnyFrame::Packet(packet)];
+        let sent = [AnyFrame::Peer(call), AnyFrame::Plain(plain), AnyFrame::Packet(packet)];
         assert_eq!(taken, sent);
     }
 

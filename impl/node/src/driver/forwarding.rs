@@ -22,7 +22,6 @@ use ringleader_protocols::host::replica_health::HealthLevel;
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Outcome as ReplicaOutcome, ReplicatedState};
-use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
 use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -189,46 +188,18 @@ impl<S: ReplicatedState> Driver<S> {
         let Some(client) = self.requests.client(number) else { return false };
         let Request { group, asked, ref command, .. } = client.request;
         let (incarnation, command) = (self.network.incarnation(), command.clone());
-        let legacy = self.network.link(to).filter(|it| it.is_up() && !it.has_third_level());
-        let is_sent = if legacy.is_none() {
-            let access = match asked {
-                Asked::Write | Asked::WriteHere => Access::Write,
-                Asked::Read => Access::Read,
-                Asked::ReadEventual => Access::ReadEventual,
-            };
-            self.network.push(
-                to,
-                &PeerFrame::Request(Ticket::new(incarnation, number), group, access, command),
-            )
-        } else {
-            // The legacy protocol has no eventual reads, so send a strong read, which satisfies an
-            // eventual read too.
-            let request =
-                if asked.is_write() { ForwardRequest::Write } else { ForwardRequest::Read }(
-                    command,
-                );
-            let frame = Frame::Forward(Forward { incarnation, id: number, request });
-            self.local.is_home(group) && legacy.is_some_and(|link| link.push_legacy(group, &frame))
+        let access = match asked {
+            Asked::Write | Asked::WriteHere => Access::Write,
+            Asked::Read => Access::Read,
+            Asked::ReadEventual => Access::ReadEventual,
         };
+        let request = PeerFrame::Request(Ticket::new(incarnation, number), group, access, command);
+        let is_sent = self.network.push(to, &request);
         if is_sent {
             client.stage = Stage::Sent(to);
             self.local.stopwatch.enter(&mut client.timeline, Wait::Forwarded);
         }
         is_sent
-    }
-
-    pub(super) fn on_legacy_response(
-        &mut self,
-        from: NodeId,
-        Answered { incarnation, id, outcome }: Answered,
-    ) {
-        let response = match outcome {
-            ForwardOutcome::Done(answer) => Response::Done(answer),
-            ForwardOutcome::NotLeader { leader } => Response::NotLeader(leader.map(NodeId::from)),
-            ForwardOutcome::Refused => Response::Refused,
-            ForwardOutcome::Unknown => Response::Unknown,
-        };
-        self.on_response(from, Ticket::new(incarnation, id), response);
     }
 
     pub(super) fn on_space_notice(&mut self, from: NodeId, notice: &[u8]) {

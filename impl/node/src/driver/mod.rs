@@ -45,7 +45,7 @@ use crate::system::{self, Hint};
 use crate::wal::{Journals, LogWriter};
 use forwarding::Routing;
 use membership::Changes;
-use requests::Requests;
+use requests::{PeerRequest, Requests};
 use ringleader_core::group::Message;
 use ringleader_core::ids::{LogIndex, Tick};
 use ringleader_protocols::host::{GroupId, NodeId};
@@ -391,7 +391,6 @@ impl<S: ReplicatedState> Driver<S> {
                 }
             }
             Input::PeerRedialed(peer) => self.lose_answers(peer),
-            Input::Level(level) => drop(self.local.change_host(|host| host.set_level(level))),
             Input::Untrimmed(error) => return Err(error.into()),
             Input::Assign { group, peer_list, create, reply } => {
                 self.begin_assign(group, peer_list, create, reply)?;
@@ -429,29 +428,21 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         match frame {
             Arrived::Packet(packet) => self.on_packet(from, packet)?,
-            Arrived::Legacy(group, _)
+            Arrived::Plain(group, _)
                 if !self.local.is_home(group) || self.local.is_stopped(group) => {}
-            Arrived::Legacy(group, Frame::Message(message)) => {
+            Arrived::Plain(group, Frame::Message(message)) => {
                 if let (Some(sender), Some(own)) =
                     (from.configured(), self.network.id().configured())
                 {
-                    let packet = Packet::legacy(group, sender, own, message);
+                    let packet = Packet::plain(group, sender, own, message);
                     self.on_packet(from, packet)?;
                 }
             }
-            // Requests and answers that belong to an earlier incarnation of a process are dropped.
-            Arrived::Legacy(group, Frame::Forward(forward))
-                if forward.incarnation == incarnation =>
-            {
-                self.serve_legacy(from, group, forward)?;
-            }
-            Arrived::Legacy(_, Frame::Answered(answered)) => {
-                self.on_legacy_response(from, answered);
-            }
+            // Requests that belong to an earlier incarnation of a process are dropped.
             Arrived::Peer(PeerFrame::Request(request_id, group, access, command))
                 if request_id.incarnation == incarnation =>
             {
-                self.serve_current(from, (request_id, group), access, command)?;
+                self.serve(PeerRequest { from, request_id, group }, access, command)?;
             }
             Arrived::Peer(PeerFrame::Response(request_id, response)) => {
                 self.on_response(from, request_id, response);
@@ -473,7 +464,7 @@ impl<S: ReplicatedState> Driver<S> {
             Arrived::Peer(PeerFrame::Removed(group, index)) => {
                 self.local.set_removed(group, Some(index));
             }
-            Arrived::Legacy(..) | Arrived::Peer(_) => {}
+            Arrived::Plain(..) | Arrived::Peer(_) => {}
         }
         Ok(())
     }

@@ -110,9 +110,6 @@ pub(super) struct PeerRequest {
     pub(super) from: NodeId,
     pub(super) request_id: Ticket,
     pub(super) group: GroupId,
-    /// Whether the request arrived in a legacy frame, which every release understands. The answer
-    /// must then use a legacy frame too.
-    pub(super) is_legacy: bool,
 }
 
 /// The open requests of a node.

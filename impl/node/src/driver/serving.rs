@@ -9,39 +9,13 @@ use crate::input::Asked;
 use crate::limits::SPACE_SERVICE;
 use crate::space::Notice;
 use ringleader_core::ids::RequestId;
-use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::{Outcome as ReplicaOutcome, ReplicatedState};
 use ringleader_wire::Command;
-use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
 use ringleader_wire::limits::ANSWER_LENGTH_MAX;
-use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
+use ringleader_wire::peer::{Access, PeerFrame, Response};
 
 impl<S: ReplicatedState> Driver<S> {
-    pub(super) fn serve_legacy(
-        &mut self,
-        from: NodeId,
-        group: GroupId,
-        Forward { incarnation, id, request }: Forward,
-    ) -> Result<(), NodeError> {
-        let peer =
-            PeerRequest { from, request_id: Ticket::new(incarnation, id), group, is_legacy: true };
-        match request {
-            ForwardRequest::Write(command) => self.serve(peer, Access::Write, command),
-            ForwardRequest::Read(query) => self.serve(peer, Access::Read, query),
-        }
-    }
-
-    pub(super) fn serve_current(
-        &mut self,
-        from: NodeId,
-        (request_id, group): (Ticket, GroupId),
-        access: Access,
-        command: Command,
-    ) -> Result<(), NodeError> {
-        self.serve(PeerRequest { from, request_id, group, is_legacy: false }, access, command)
-    }
-
-    fn serve(
+    pub(super) fn serve(
         &mut self,
         peer: PeerRequest,
         access: Access,
@@ -55,7 +29,7 @@ impl<S: ReplicatedState> Driver<S> {
         let refusal = match found {
             None => Response::NoReplica,
             // Another replica may lead by now.
-            Some((true, _)) if !peer.is_legacy => Response::NotLeader(None),
+            Some((true, _)) => Response::NotLeader(None),
             Some(_) if access == Access::Write && is_behind() => Response::Behind,
             Some(_) if access == Access::Write && self.watch.holds_writes(group, self.instant) => {
                 Response::NotLeader(None)
@@ -127,23 +101,7 @@ impl<S: ReplicatedState> Driver<S> {
     /// Sends a response to a peer. If the response is dropped, the peer treats the request's
     /// outcome as unknown.
     fn respond(&self, peer: PeerRequest, response: Response) {
-        if !peer.is_legacy {
-            return self
-                .network
-                .push_answer(peer.from, &PeerFrame::Response(peer.request_id, response));
-        }
-        let Some(link) = self.network.link(peer.from) else { return };
-        let outcome = match response {
-            Response::Done(answer) => ForwardOutcome::Done(answer),
-            Response::NotLeader(leader) => {
-                ForwardOutcome::NotLeader { leader: leader.and_then(NodeId::configured) }
-            }
-            Response::NoReplica => ForwardOutcome::NotLeader { leader: None },
-            Response::Behind | Response::Refused => ForwardOutcome::Refused,
-            Response::Unknown | _ => ForwardOutcome::Unknown,
-        };
-        let Ticket { incarnation, number: id, .. } = peer.request_id;
-        link.push_legacy(peer.group, &Frame::Answered(Answered { incarnation, id, outcome }));
+        self.network.push_answer(peer.from, &PeerFrame::Response(peer.request_id, response));
     }
 
     /// Announces the commit index of each group that has answered a peer in this turn, and returns

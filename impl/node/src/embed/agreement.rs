@@ -2,10 +2,8 @@
 //! module settles the cluster's final id, announces the application's version, and compares digests
 //! of the state.
 //!
-//! Outside the log, each member sends the others a [`Note`] every second. Earlier releases of the
-//! library send no notes, so a note shows that its sender runs this release. The final id therefore
-//! also shows that every member can read format version 3, and no entry in that format is written
-//! until the id is settled.
+//! Outside the log, each member sends the others a [`Note`] every second. No entry in format
+//! version 3 is written until the id is settled.
 
 use super::config::Config;
 use super::directory::{FINAL_ID, ORIGIN};
@@ -32,7 +30,7 @@ const NOTE_BYTES_MAX: usize = 4096;
 /// before the id was settled, and that does not receive the log, has no other way to learn the id.
 pub(super) const FINAL_ID_SERVICE: u8 = 9;
 
-/// How long a note counts as proof that its sender runs this release.
+/// How long a note's request for a comparison counts.
 const NOTE_LIFE: Duration = Duration::from_secs(3);
 
 /// How long the first leader of a new cluster waits for a note from a reachable member.
@@ -46,7 +44,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The status message that a member sends to the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Note {
-    /// Whether the sender's cluster has or once had members that run an earlier release.
+    /// Whether the sender's cluster began under an earlier release.
     is_from_earlier_release: bool,
     /// Whether the sender's state machine supports digests, but has not computed one since the
     /// sender started.
@@ -96,7 +94,8 @@ impl Agreement {
 }
 
 pub(super) fn identity(id: [u8; 16]) -> Identity {
-    Identity::new(Some(ClusterId::from_bytes(id)), FeatureLevel::THIRD)
+    // The library has its own formats, so its level never rises. Every release announces this one.
+    Identity::new(Some(ClusterId::from_bytes(id)), FeatureLevel::new(3))
 }
 
 impl<S: State> Service<S> {
@@ -104,17 +103,9 @@ impl<S: State> Service<S> {
         self.node.cluster().identity().cluster.expect("a member always has an id").to_bytes()
     }
 
-    /// Returns whether the cluster has its final id, which implies that every member can read
-    /// format version 3.
+    /// Returns whether the cluster has its final id.
     pub(super) fn is_founded(&self) -> bool {
         self.agreement.lineage.get().is_final(self.cluster_id())
-    }
-
-    /// Returns whether the cluster will get its final id as soon as it has a leader, in which case
-    /// commands should wait for the id. A joining member assumes that this is so until it meets a
-    /// member of an earlier release.
-    pub(super) fn awaits_founding(&self) -> bool {
-        !self.is_from_earlier_release() && !self.is_founded()
     }
 
     fn is_from_earlier_release(&self) -> bool {
@@ -225,8 +216,7 @@ impl<S: State> Service<S> {
     }
 
     fn has_met_earlier_release(&self) -> bool {
-        !self.node.0.network.data_loss.ungreeted.borrow().is_empty()
-            || self.agreement.notes.borrow().values().any(|it| it.0.is_from_earlier_release)
+        self.agreement.notes.borrow().values().any(|it| it.0.is_from_earlier_release)
     }
 
     /// Fails if a majority of the voters agree on a digest that differs from this member's. Without
@@ -260,17 +250,7 @@ impl<S: State> Service<S> {
     /// whenever they are due. A failed write is retried in the next round.
     pub(super) async fn keep_agreement(&self) {
         let (mut reports, mut leads_since) = (self.reports.subscribe(), None);
-        let mut last_asked = Instant::now();
         while !self.is_founded() {
-            // A peer of an earlier release is recognized by its first frame, but may send nothing
-            // to a member that has not been added yet. Send a read to prompt a reply.
-            if self.agreement.lineage.get().origin == Origin::Joiner
-                && last_asked.elapsed() >= NOTE_WAIT
-            {
-                last_asked = Instant::now();
-                let read = self.node.read(GROUP, &[], Request::Members.encode());
-                drop(tokio::time::timeout(INTERVAL, read).await);
-            }
             let leads = reports.borrow_and_update().is_leader();
             leads_since = leads_since.or(Some(Instant::now())).filter(|_| leads);
             if leads_since.is_some_and(|since| self.may_found(since)) {
@@ -279,8 +259,7 @@ impl<S: State> Service<S> {
                 drop(self.follow_identity());
                 self.changed.notify_one();
             }
-            let interval = if self.awaits_founding() { FOUNDING_INTERVAL } else { INTERVAL };
-            drop(tokio::time::timeout(interval, reports.changed()).await);
+            drop(tokio::time::timeout(FOUNDING_INTERVAL, reports.changed()).await);
         }
         self.stirred.notify_one();
         self.send_note(true);
@@ -295,18 +274,14 @@ impl<S: State> Service<S> {
     }
 
     /// Returns whether this member, which has been the leader since `leads_since`, may give the
-    /// cluster its final id.
+    /// cluster its final id. A founder first waits for its peers' notes, because the id must show
+    /// whether the cluster began under an earlier release.
     fn may_found(&self, leads_since: Instant) -> bool {
-        let (notes, data_loss) = (self.agreement.notes.borrow(), &self.node.0.network.data_loss);
-        let is_current = |node: NodeId| {
-            node == self.node.id()
-                || (notes.get(&node).is_some_and(|it| it.1.elapsed() < NOTE_LIFE)
-                    && !data_loss.ungreeted.borrow().contains(&node))
-        };
-        if !self.agreement.lineage.get().origin.founds_at_once() {
-            return self.applied_members().listed().iter().all(|it| is_current(it.0.node));
+        if !self.agreement.lineage.get().origin.is_of_new_cluster() {
+            return true;
         }
-        let is_heard = |node| is_current(node) || !self.node.is_reachable(node);
+        let notes = self.agreement.notes.borrow();
+        let is_heard = |node| notes.contains_key(&node) || !self.node.is_reachable(node);
         !self.has_met_earlier_release()
             && (leads_since.elapsed() >= crate::system::paced(NOTE_WAIT)
                 || self.node.peers().into_iter().all(is_heard))

@@ -14,7 +14,7 @@ use super::directory::owner_of;
 use super::error::Error;
 use super::report::{Peer, PendingChange, Role};
 use super::service::{RETRY_DELAY, Service, State, refused, result_of};
-use super::upkeep::{FENCE_SERVICE, LOG_SERVICE};
+use super::upkeep::FENCE_SERVICE;
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
 use bytes::Bytes;
 use ringleader_core::group::Change;
@@ -103,16 +103,11 @@ impl<S: State> Service<S> {
 
     /// Fetches the members with a linearizable read.
     async fn read_members(&self) -> Result<Members, Setback> {
-        let read =
-            async |request: Request<'_>| match self.node.read(GROUP, &[], request.encode()).await {
-                Outcome::Unknown => answer_of(Outcome::Refused(RefusedBecause::TimedOut)),
-                outcome @ (Outcome::Done(_) | Outcome::Refused(_)) => answer_of(outcome),
-            };
-        let members = match read(Request::Table).await {
-            // The leader runs an earlier release, so there is no table.
-            Err(Setback::Final(_)) => Members::decode(&read(Request::Members).await?),
-            answer => Members::decode_with_table(&answer?),
+        let outcome = match self.node.read(GROUP, &[], Request::Table.encode()).await {
+            Outcome::Unknown => Outcome::Refused(RefusedBecause::TimedOut),
+            outcome @ (Outcome::Done(_) | Outcome::Refused(_)) => outcome,
         };
+        let members = Members::decode_with_table(&answer_of(outcome)?);
         let members = members.ok_or(Setback::Final(Error::Unknown))?;
         self.learn(&members);
         Ok(members)
@@ -135,9 +130,7 @@ impl<S: State> Service<S> {
 
     async fn amend(&self, node: NodeId, amendment: Amendment<'_>) -> Result<(), Setback> {
         if !self.is_founded() {
-            return passing(
-                "this change needs every member to run this release of the library, and to have been connected since",
-            );
+            return passing("the cluster has no final id yet");
         }
         self.write(Request::Amend(self.founders, node, amendment)).await
     }
@@ -243,7 +236,6 @@ impl<S: State> Service<S> {
             {
                 return self.write(Request::Register(slot, address)).await;
             }
-            self.require_this_release(members).await?;
             return self.edit(edit, address.unwrap_or_default()).await;
         };
         // A member whose id is 64 or higher may have announced a different address from the one
@@ -269,20 +261,6 @@ impl<S: State> Service<S> {
             }
             Some(_) | None => self.edit(edit, address.unwrap_or_default()).await,
         }
-    }
-
-    /// Refuses to create a member table while a connected member could not read it.
-    async fn require_this_release(&self, members: &Members) -> Result<(), Setback> {
-        let connected =
-            members.listed().into_iter().map(|it| it.0.node).filter(|&it| self.node.answers(it));
-        for node in connected {
-            if self.node.call(node, LOG_SERVICE, Bytes::new()).await.is_err() {
-                return passing(format!(
-                    "member {node} does not answer as this release does; upgrade it first"
-                ));
-            }
-        }
-        Ok(())
     }
 
     pub(super) async fn remove(&self, id: u64) -> Result<(), Error> {

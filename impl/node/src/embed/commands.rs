@@ -7,9 +7,7 @@
 //! the state machine, whichever comes first. Answers therefore survive a lost response, and need
 //! not all fit in the response.
 //!
-//! Until the cluster has its final id, it may include members of an earlier release that do not
-//! support batches. Each command is then sent as a separate entry in format version 1, and
-//! concurrent commands may be applied in any order.
+//! Commands wait until the cluster has its final id, whose entry allows batches in the log.
 
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
@@ -80,7 +78,6 @@ struct Batch {
     stage: Stage,
     attempts: u16,
     first_sent: Instant,
-    is_first_version: bool,
 }
 
 enum Stage {
@@ -311,7 +308,7 @@ impl<S: State> Pipeline<'_, S> {
 
     fn await_own_copy(&mut self, number: u64, entry: u64, error: Error) {
         let batch = self.open.get_mut(&number).expect("the batch is open");
-        if batch.is_first_version || !self.service.has_own_copy() {
+        if !self.service.has_own_copy() {
             return self.end(number, &error);
         }
         batch.stage = Stage::Awaited(entry, error);
@@ -389,12 +386,8 @@ impl<S: State> Pipeline<'_, S> {
     async fn send(&mut self, number: u64) {
         let batch = self.open.get_mut(&number).expect("the batch is open");
         let call = batch.call.as_ref().expect("a batch that is sent has a call");
-        let first = &batch.commands[0].work;
-        let request = if batch.is_first_version {
-            self.caller.request(call, &first.bytes)
-        } else {
-            self.caller.batch(call, first.required, batch.commands.iter().map(|it| &*it.work.bytes))
-        };
+        let commands = batch.commands.iter().map(|it| &*it.work.bytes);
+        let request = self.caller.batch(call, batch.commands[0].work.required, commands);
         batch.stage = Stage::Sent(self.leadership);
         batch.attempts = batch.attempts.wrapping_add(1);
         self.pipe.write(0, number << ATTEMPT_BITS | u64::from(batch.attempts), request).await;
@@ -403,31 +396,25 @@ impl<S: State> Pipeline<'_, S> {
     /// Sends as many queued commands as the window allows. If commands are held back only by a
     /// delay, returns the time at which to call this again.
     async fn send_new(&mut self) -> Option<Instant> {
-        if self.queue.is_empty() || self.retry_at.is_some() || self.service.awaits_founding() {
+        if self.queue.is_empty() || self.retry_at.is_some() || !self.service.is_founded() {
             return None;
         }
-        let (has_batches, has_copy) = (self.service.is_founded(), self.service.has_own_copy());
-        // Wait for the open version 1 entries to end. A session must not mix them with batches,
-        // because version 1 leaves gaps in the sequence numbers.
-        if has_batches && self.open.first_key_value().is_some_and(|it| it.1.is_first_version) {
-            return None;
-        }
+        let has_copy = self.service.has_own_copy();
         // A member without its own copy of the state sends one command per batch, because it could
         // not recover any answers that a response omits.
-        let batch_max = if has_batches && has_copy { self.window.batch_commands() } else { 1 };
-        let batches_max = match (self.leadership, has_batches) {
-            (None, true) if !has_copy => BATCHES_MAX,
+        let batch_max = if has_copy { self.window.batch_commands() } else { 1 };
+        let batches_max = match self.leadership {
+            None if !has_copy => BATCHES_MAX,
             // Without a leader, one batch is enough to find the next leader. The other commands
             // stay queued, so that if they time out, they are known to have had no effect.
-            (None, _) => 1,
-            (Some(_), true) => BATCHES_MAX,
-            (Some(_), false) => usize::MAX,
+            None => 1,
+            Some(_) => BATCHES_MAX,
         };
         while !self.queue.is_empty()
             && self.open.len() < batches_max
             && self.open_bytes < OPEN_BYTES_MAX
         {
-            if has_batches && self.awaits_announcements(has_copy) {
+            if self.awaits_announcements(has_copy) {
                 return Some(self.now + RETRY_DELAY);
             }
             let room = self.window.commands(self.now).saturating_sub(self.open_commands);
@@ -450,7 +437,7 @@ impl<S: State> Pipeline<'_, S> {
                 return Some(self.last_sent + PACE);
             }
             self.gathering.on_send(std::mem::take(&mut self.is_gathering) && !is_full);
-            if let Some(number) = self.begin_batch(batch_max.min(room), !has_batches) {
+            if let Some(number) = self.begin_batch(batch_max.min(room)) {
                 self.send(number).await;
             }
         }
@@ -476,18 +463,14 @@ impl<S: State> Pipeline<'_, S> {
 
     /// Takes up to `count` commands from the queue, opens a batch for them, and returns its number.
     /// Returns `None` if all of them have failed or been abandoned.
-    fn begin_batch(&mut self, count: usize, is_first_version: bool) -> Option<u64> {
+    fn begin_batch(&mut self, count: usize) -> Option<u64> {
         let (required, late) = (self.queue.front()?.work.required, self.timed_out());
         let (mut commands, mut bytes) = (Vec::with_capacity(count.min(self.queue.len())), 0);
         while commands.len() < count
             && bytes < BATCH_BYTES
             && let Some(mut command) = self.queue.pop_front_if(|it| it.work.required == required)
         {
-            if is_first_version && required > 0 {
-                let why =
-                    "it requires a version, and some member runs an earlier release of the library";
-                command.work.fail(Error::NeedsUpgrade(why.to_owned()));
-            } else if command.goes_on(self.deadline.of_unsent(), self.now, &late) {
+            if command.goes_on(self.deadline.of_unsent(), self.now, &late) {
                 command.work.reply.is_in_doubt = true;
                 bytes += command.work.bytes.len();
                 commands.push(command);
@@ -502,16 +485,13 @@ impl<S: State> Pipeline<'_, S> {
         let call = self.caller.begin();
         let number = call.number();
         let (call, stage, first_sent) = (Some(call), Stage::Sent(None), self.now);
-        self.open.insert(
-            number,
-            Batch { commands, call, stage, attempts: 0, first_sent, is_first_version },
-        );
+        self.open.insert(number, Batch { commands, call, stage, attempts: 0, first_sent });
         Some(number)
     }
 
     /// Returns the error for a command that has timed out in the queue.
     fn timed_out(&self) -> Error {
-        if self.leadership.is_none() || self.service.awaits_founding() {
+        if self.leadership.is_none() || !self.service.is_founded() {
             return no_leader();
         }
         Error::Unavailable("the commands before this one have taken all of its time".to_owned())

@@ -267,15 +267,12 @@ impl<S: State> Service<S> {
                 let why = "this member has no copy of the state: it is joining, or was removed";
                 return Err(Error::Unavailable(why.to_owned()));
             }
-            if !self.is_founded() {
-                return self.read_by_request(kind, backlog).await;
-            }
             let mut peers = self.node.peers();
             peers.retain(|&it| self.node.answers(it));
             let peer = peers.get(failures % peers.len().max(1)).ok_or_else(no_leader)?;
             return self.read_at(*peer, kind, backlog).await;
         }
-        if let Some(leader) = leader.filter(|_| kind == Kind::AtLeader && self.is_founded()) {
+        if let Some(leader) = leader.filter(|_| kind == Kind::AtLeader) {
             let mut reports = self.reports.subscribe();
             let term = reports.borrow().term;
             return tokio::select! {
@@ -284,12 +281,7 @@ impl<S: State> Service<S> {
                 _ = reports.wait_for(|it| it.term != term) => Err(no_leader()),
             };
         }
-        let entry = match self.read_index(kind.is_stale()).await {
-            // A refusal means that the leader runs the first release of the library, which has no
-            // read index request.
-            Err(Error::Refused(_)) if is_query => return self.read_by_request(kind, backlog).await,
-            entry => entry?,
-        };
+        let entry = self.read_index(kind.is_stale()).await?;
         while !backlog.reads.is_empty() {
             let loan = self.borrow_machine(entry).await?;
             backlog.observe(self.position());
@@ -347,21 +339,6 @@ impl<S: State> Service<S> {
         let answer = answer.ok().filter(|it| !it.is_empty());
         let answer = answer.ok_or_else(|| refused(RefusedBecause::TimedOut))?;
         Items(&answer).for_each(|it| backlog.answer(Response::from_bytes(it)));
-        backlog.deadline.progress = Instant::now();
-        Ok(())
-    }
-
-    /// Sends the first query of the backlog as an ordinary request, which every release
-    /// understands.
-    async fn read_by_request(&self, kind: Kind, backlog: &mut Backlog) -> Result<(), Error> {
-        let Some(read) = backlog.reads.front_mut() else { return Ok(()) };
-        let request = Request::Query(read.work.query().0).encode();
-        let outcome = if kind.is_stale() {
-            self.node.read_eventual(GROUP, &[], request).await
-        } else {
-            self.node.read(GROUP, &[], request).await
-        };
-        backlog.answer(Response::decode(&answer_of(outcome)?));
         backlog.deadline.progress = Instant::now();
         Ok(())
     }

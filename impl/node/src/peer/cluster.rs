@@ -1,15 +1,10 @@
-//! What a node knows about its cluster: the id, the feature level, the shared secret, and which level each
-//! peer supports.
+//! What a node knows about its cluster: the id, the feature level and the shared secret.
 
 use super::tls::PeerTls;
 use ring::hmac;
-use ringleader_core::ids::ReplicaId;
-use ringleader_core::quorum::ReplicaSet;
-use ringleader_protocols::host::NodeId;
 use ringleader_replica::embed::Lineage;
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity, Proof};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::sync::{Notify, watch};
 
@@ -32,12 +27,6 @@ struct Shared {
     secrets: RefCell<Vec<hmac::Key>>,
     /// TLS settings that override those with which the node started.
     tls: RefCell<Option<PeerTls>>,
-    /// The highest level that each peer has reported.
-    supported: RefCell<BTreeMap<ReplicaId, FeatureLevel>>,
-    /// The number of open connections with peers of feature level 1.
-    old_connections: Cell<usize>,
-    /// The level that the cluster is expected to reach.
-    final_level: Cell<FeatureLevel>,
     /// For an embedded member, the cluster ids that it may have. Such a member starts with a
     /// provisional id rather than with none.
     lineage: Cell<Option<Lineage>>,
@@ -53,9 +42,6 @@ impl Cluster {
             changed: Notify::new(),
             secrets: RefCell::new(secret.into_iter().map(key).collect()),
             tls: RefCell::default(),
-            supported: RefCell::default(),
-            old_connections: Cell::new(0),
-            final_level: Cell::new(FeatureLevel::SUPPORTED),
             lineage: Cell::new(None),
         }))
     }
@@ -63,7 +49,6 @@ impl Cluster {
     /// Creates the view of an embedded member, whose cluster's feature level never rises.
     pub(crate) fn embedded(identity: Identity, lineage: Lineage, secret: Option<&[u8]>) -> Self {
         let cluster = Self::new(identity, secret);
-        cluster.0.final_level.set(identity.level);
         cluster.0.lineage.set(Some(lineage));
         cluster
     }
@@ -114,7 +99,8 @@ impl Cluster {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let identity = self.identity();
-        identity.cluster.is_some() && identity.level >= self.0.final_level.get()
+        identity.cluster.is_some()
+            && (self.is_embedded() || identity.level >= FeatureLevel::SUPPORTED)
     }
 
     /// Returns a receiver that is notified of each change of the identity.
@@ -140,35 +126,6 @@ impl Cluster {
         true
     }
 
-    /// Returns whether each of `peers` has reported that it supports `level`, and no node of the
-    /// first release is connected, whether as a member or as a learner.
-    #[must_use]
-    pub fn is_supported_by(&self, peers: ReplicaSet, level: FeatureLevel) -> bool {
-        let supported = self.0.supported.borrow();
-        let supports = |peer| supported.get(&peer).is_some_and(|&it| it >= level);
-        self.0.old_connections.get() == 0 && peers.iter().all(supports)
-    }
-
-    /// Records the highest level that a peer supports. Only configured nodes are recorded, because
-    /// a node that has joined supports the level at which it joined.
-    pub(crate) fn note_support(&self, peer: NodeId, level: FeatureLevel) {
-        if let Some(peer) = peer.configured() {
-            self.0.supported.borrow_mut().insert(peer, level);
-        }
-    }
-
-    /// Registers a connection that had no handshake. Returns `None` if this node does not allow
-    /// such connections, because it has a secret or is above feature level 1.
-    pub(crate) fn admit_old(&self, peer: NodeId) -> Option<OldConnection> {
-        let peer = peer.configured()?;
-        if !self.0.secrets.borrow().is_empty() || self.identity().level > FeatureLevel::FIRST {
-            return None;
-        }
-        self.0.supported.borrow_mut().remove(&peer);
-        self.0.old_connections.set(self.0.old_connections.get() + 1);
-        Some(OldConnection(self.clone()))
-    }
-
     /// Returns a proof that this node has the secret, or `None` if no secret is configured.
     pub(crate) fn prove(&self, transcript: &[u8]) -> Option<Proof> {
         let tag = hmac::sign(self.0.secrets.borrow().first()?, transcript);
@@ -192,23 +149,4 @@ fn key(secret: &[u8]) -> hmac::Key {
 /// Returns whether both identities have a cluster id and the ids differ.
 pub(crate) fn are_foreign(one: Identity, other: Identity) -> bool {
     one.cluster.zip(other.cluster).is_some_and(|(one, other)| one != other)
-}
-
-/// An open connection with a peer of feature level 1. It keeps this node from raising the level.
-#[derive(Debug)]
-pub(crate) struct OldConnection(Cluster);
-
-impl Drop for OldConnection {
-    fn drop(&mut self) {
-        let count = &self.0.0.old_connections;
-        count.set(count.get() - 1);
-    }
-}
-
-/// Waits until a connection without a handshake must close, because the cluster's feature level has
-/// risen. Never returns for a connection that had a handshake.
-pub(crate) async fn outdated(old: Option<&OldConnection>) {
-    let Some(OldConnection(cluster)) = old else { return std::future::pending().await };
-    // This cannot fail, because the sender lives as long as `cluster`.
-    let _ = cluster.changes().wait_for(|it| it.level > FeatureLevel::FIRST).await;
 }

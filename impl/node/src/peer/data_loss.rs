@@ -1,8 +1,7 @@
 //! Runs the data-loss detector ([`DataLossDetector`]) on the connections between nodes, and keeps its marks
 //! in the store. A *mark* records how far a peer's log is known to have reached.
 //!
-//! The detector's greetings and log positions are sent as one-way messages, which releases without
-//! the detector ignore.
+//! The detector's greetings and log positions are sent as one-way messages.
 
 use crate::input::Arrived;
 use bytes::Bytes;
@@ -35,9 +34,6 @@ pub(crate) struct SharedDetector {
     /// The nodes that a recovery has excluded. Their marks are ignored, because the recovery may
     /// have continued from an old copy of the data.
     pub(super) fenced: RefCell<std::collections::BTreeSet<NodeId>>,
-    /// The peers whose last connection began without a greeting, which means that they run a
-    /// release without data-loss detection.
-    pub(crate) ungreeted: RefCell<std::collections::BTreeSet<NodeId>>,
 }
 
 /// The result of checking the greeting on a connection.
@@ -156,7 +152,6 @@ impl SharedDetector {
                 return true;
             }
             (Arrived::Peer(PeerFrame::Message(GREETING_SERVICE, greeting)), _) => {
-                self.ungreeted.borrow_mut().remove(&from);
                 let greeting = codec::decode(&greeting.0, COMMAND_LENGTH_MAX);
                 *greeted = greeting.map_or(Greeted::Refused, |it| self.on_greeting(from, &it));
             }
@@ -174,7 +169,6 @@ impl SharedDetector {
             (_, Greeted::Accepted { .. }) => return true,
             (_, Greeted::NotYet) => {
                 *greeted = Greeted::Accepted { run: None };
-                self.ungreeted.borrow_mut().insert(from);
                 self.give_up_on(from);
                 return true;
             }

@@ -49,7 +49,7 @@ impl Network {
                 // Do not answer a notice. Two nodes that have fenced each other would otherwise
                 // exchange notices forever.
                 Arrived::Peer(PeerFrame::Message(of, _)) if of == service => return,
-                Arrived::Peer(_) | Arrived::Packet(_) | Arrived::Legacy(..) => {}
+                Arrived::Peer(_) | Arrived::Packet(_) | Arrived::Plain(..) => {}
             }
         }
         if let Some(link) = self.any_link(from) {

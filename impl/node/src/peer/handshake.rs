@@ -8,8 +8,8 @@
 //!   there under that id, unless that process is known to belong to another cluster. While either
 //!   node has no cluster id, the acceptor also refuses if the probe gets no answer. A single wrong
 //!   address therefore cannot merge two clusters, even at their first start.
-//! * `PEER-4`: A peer that does not support the handshake is accepted only at feature level 1, and
-//!   only if there is no secret.
+//! * `PEER-4`: A peer whose release does not support [`FeatureLevel::OLDEST`] is refused, whichever
+//!   end dials.
 //! * `PEER-5`: A node that the acceptor does not list is accepted only if both have the same
 //!   cluster id, and either one of them is a joined node or the acceptor has seeds. A client needs
 //!   the secret, and must have either the same cluster id or none.
@@ -17,7 +17,7 @@
 //! The messages are in [`ringleader_wire::cluster`].
 
 use super::addresses::Addresses;
-use super::cluster::{Cluster, OldConnection, are_foreign};
+use super::cluster::{Cluster, are_foreign};
 use super::seeds::Target;
 use super::tls::PeerTls;
 use super::transport::{self, Connection, step};
@@ -35,6 +35,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+/// What to do about a peer from which no rolling upgrade leads to this release.
+const UPGRADE_STEP: &str = "stop all nodes and routers, upgrade them, and start them again";
+
 /// The reason that a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
@@ -44,8 +47,13 @@ pub(crate) enum HandshakeError {
     Frame(#[from] FrameError),
     #[error("the other end does not follow the handshake")]
     Unexpected,
-    #[error("the other end closed the connection at the greeting")]
+    #[error(
+        "the other end closed the connection at the greeting: it is stopping, or it runs release \
+         0.1.0, in which case {UPGRADE_STEP}"
+    )]
     NoHandshake,
+    #[error("the peer runs an older release, or is at an older feature level: {UPGRADE_STEP}")]
+    Outdated(NodeId),
     #[error("{1}")]
     Rejected(NodeId, Rejection),
 }
@@ -56,15 +64,11 @@ impl HandshakeError {
     pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
             Self::Rejected(_, why) => !matches!(why, Rejection::Unverified | Rejection::Unsettled),
+            Self::Outdated(_) => true,
             // The TLS library uses this error kind when either end rejects a certificate.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
         }
-    }
-
-    /// Returns whether a step of the handshake timed out.
-    pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::TimedOut)
     }
 }
 
@@ -75,8 +79,8 @@ pub(crate) struct Peers {
     pub(crate) incarnation: Incarnation,
     pub(crate) addresses: Addresses,
     pub(crate) tls: Option<PeerTls>,
-    /// The node's view of its cluster. If this is `None`, the node does not use the handshake, and
-    /// opens connections with only a [`Hello`].
+    /// The node's view of its cluster. A [`crate::machine::Process`] has none. It does not use the
+    /// handshake, and opens connections with only a [`Hello`].
     pub(crate) cluster: Option<Cluster>,
 }
 
@@ -87,8 +91,6 @@ pub(crate) struct Established {
     pub(crate) bytes: BytesMut,
     /// The highest feature level that the other end supports.
     pub(crate) supported: FeatureLevel,
-    /// Set if the other end is of feature level 1.
-    pub(crate) old: Option<OldConnection>,
 }
 
 /// An accepted connection, with the dialer's identity and purpose.
@@ -132,12 +134,16 @@ impl Peers {
             HandshakeError::Rejected(_, Rejection::Secret) => {
                 "the two members do not have the same peer secret: check `Config::secret`"
             }
+            HandshakeError::NoHandshake => "the other end closed the connection at the greeting",
             HandshakeError::Rejected(_, Rejection::Misdirected) => {
                 "another member listens at that address, or one of the two members has not been added or was removed"
             }
             HandshakeError::Rejected(_, Rejection::Foreign) => {
                 "the two members belong to different clusters: their names, founders, backups or kinds of state differ, \
-                 or one is left over from an earlier cluster or runs an earlier release of the library"
+                 or one is left over from an earlier cluster"
+            }
+            HandshakeError::Outdated(_) => {
+                "the peer runs an older release of the library: stop all members, upgrade them, and start them again"
             }
             _ => {
                 return error
@@ -154,40 +160,32 @@ impl Peers {
         self.addresses.nodes().into_iter().filter(|&peer| peer != self.id).collect()
     }
 
-    /// Opens a connection to a peer. Falls back to a connection without a handshake if the peer
-    /// does not support one.
+    /// Opens a connection to a peer.
     pub(crate) async fn dial(
         &self,
         to: NodeId,
         purpose: Purpose,
     ) -> Result<Established, HandshakeError> {
-        let (mut old, address) = (None, self.address(to)?);
-        if let Some(cluster) = &self.cluster {
-            let greeting = self.greet(cluster, (Some(to), &address), purpose, HANDSHAKE_TIMEOUT);
-            let may_be_old = matches!(purpose, Purpose::Link | Purpose::Repair);
-            match greeting.await {
-                // A repair connection is not probed, so a peer without a cluster id might belong to
-                // any cluster.
-                Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
-                    return Err(HandshakeError::Rejected(to, Rejection::Foreign));
-                }
-                Ok((connection, report)) if cluster.learn(report.identity) => {
-                    cluster.note_support(to, report.supported);
-                    return Ok(connection);
-                }
-                Ok(_) => return Err(HandshakeError::Rejected(to, Rejection::Foreign)),
-                Err(HandshakeError::NoHandshake) if may_be_old && self.hello(to).is_some() => {
-                    old = Some(cluster.admit_old(to).ok_or(HandshakeError::NoHandshake)?);
-                }
-                Err(error) => return Err(error),
-            }
+        let address = self.address(to)?;
+        let Some(cluster) = &self.cluster else { return self.say_hello(to, &address).await };
+        let greeting = self.greet(cluster, (Some(to), &address), purpose, HANDSHAKE_TIMEOUT);
+        let (connection, report) = greeting.await?;
+        // A repair connection is not probed, so a peer without a cluster id might belong to any
+        // cluster.
+        let is_doubtful = purpose == Purpose::Repair && is_less_known(report, cluster);
+        if is_doubtful || !cluster.learn(report.identity) {
+            return Err(HandshakeError::Rejected(to, Rejection::Foreign));
         }
-        let hello = Frame::Hello(self.hello(to).ok_or(HandshakeError::NoHandshake)?);
-        let (mut stream, mut bytes) =
-            (self.connect(&address, HANDSHAKE_TIMEOUT).await?, Vec::new());
+        Ok(connection)
+    }
+
+    /// Opens a connection without a handshake.
+    async fn say_hello(&self, to: NodeId, address: &Target) -> Result<Established, HandshakeError> {
+        let hello = Frame::Hello(self.hello(to).ok_or(HandshakeError::Unexpected)?);
+        let (mut stream, mut bytes) = (self.connect(address, HANDSHAKE_TIMEOUT).await?, Vec::new());
         frame::encode_into(&hello, &mut bytes);
         send(&mut stream, &bytes).await?;
-        Ok(Established { stream, bytes: BytesMut::new(), supported: FeatureLevel::FIRST, old })
+        Ok(Established { stream, bytes: BytesMut::new(), supported: FeatureLevel::SUPPORTED })
     }
 
     /// Opens a client's connection to whichever node listens at `address`.
@@ -235,8 +233,7 @@ impl Peers {
         }
     }
 
-    /// Returns the legacy greeting, which every release understands, or `None` unless both nodes
-    /// are configured nodes.
+    /// Returns the ids of both ends, or `None` unless both are configured nodes.
     fn hello(&self, to: NodeId) -> Option<Hello> {
         let (from, to) = (self.id.configured()?, to.configured()?);
         Some(Hello { from, to, incarnation: self.incarnation })
@@ -293,9 +290,12 @@ impl Peers {
             _ if !cluster.is_proven(&transcript(&signed), proof) => {
                 Err(HandshakeError::Rejected(to, Rejection::Secret))
             }
+            (why, Some(theirs)) if is_outdated(own, theirs, purpose, why) => {
+                Err(HandshakeError::Outdated(to))
+            }
             (Some(why), _) => Err(HandshakeError::Rejected(to, why)),
             (None, Some(report)) if bytes.is_empty() || purpose == Purpose::Client => {
-                Ok((Established { stream, bytes, supported: report.supported, old: None }, report))
+                Ok((Established { stream, bytes, supported: report.supported }, report))
             }
             (None, _) => Err(HandshakeError::Unexpected),
         }
@@ -334,14 +334,18 @@ impl Peers {
             return Err(HandshakeError::Rejected(hello.from, Rejection::Secret));
         }
         let rejection = self.judge(cluster, hello, purpose, theirs).await.err();
-        let own = Some(Report::new(cluster.identity(), self.incarnation));
+        let ours = Report::new(cluster.identity(), self.incarnation);
+        let own = Some(ours);
         let signed = [greeting, challenge, Handshake::Verdict(rejection, own, None)];
         let verdict = Handshake::Verdict(rejection, own, cluster.prove(&transcript(&signed)));
         send(&mut stream, &verdict.encode()).await?;
+        if rejection == Some(Rejection::Level) && is_outdated(ours, theirs, purpose, rejection) {
+            return Err(HandshakeError::Outdated(hello.from));
+        }
         if let Some(why) = rejection {
             return Err(HandshakeError::Rejected(hello.from, why));
         }
-        let connection = Established { stream, bytes, supported: theirs.supported, old: None };
+        let connection = Established { stream, bytes, supported: theirs.supported };
         Ok(Accepted { connection, hello, purpose })
     }
 
@@ -357,6 +361,9 @@ impl Peers {
         if purpose == Purpose::Probe {
             return Ok(());
         }
+        if theirs.supported < FeatureLevel::OLDEST {
+            return Err(Rejection::Level);
+        }
         let ours = cluster.identity();
         if cluster.merged_with(theirs.identity).is_none() {
             return Err(Rejection::Foreign);
@@ -367,8 +374,7 @@ impl Peers {
         // A client does not listen, so it cannot be probed. It learns the cluster id from this
         // node, so this node must have one.
         if purpose == Purpose::Client {
-            let is_ready = ours.cluster.is_some() && ours.level >= FeatureLevel::THIRD;
-            return if is_ready { Ok(()) } else { Err(Rejection::Unsettled) };
+            return if ours.cluster.is_some() { Ok(()) } else { Err(Rejection::Unsettled) };
         }
         // A node under repair does not listen, so it cannot be probed. That is safe, because it
         // cannot change a replica.
@@ -389,7 +395,6 @@ impl Peers {
             }
             Ok(_) | Err(_) => {}
         }
-        cluster.note_support(hello.from, theirs.supported);
         // A new store starts at the highest feature level. It must not pass that level on to a
         // cluster that may still have old members, so it is refused until that cluster has raised
         // its own level.
@@ -402,7 +407,7 @@ impl Peers {
         if cluster.learn(theirs.identity) { Ok(()) } else { Err(Rejection::Foreign) }
     }
 
-    /// Accepts a dialer that does not support the handshake.
+    /// Accepts a dialer that opens with a [`Hello`], if this node uses no handshake either.
     async fn accept_hello(
         &self,
         mut stream: Connection,
@@ -414,27 +419,13 @@ impl Peers {
             return Err(HandshakeError::Unexpected);
         };
         let hello = Dialer::from(hello);
-        let rejected = |why| HandshakeError::Rejected(hello.from, why);
-        self.check_ids(hello, Purpose::Link).map_err(rejected)?;
-        let mut old = None;
-        if let Some(cluster) = &self.cluster {
-            if !cluster.is_proven(&[], None) {
-                return Err(rejected(Rejection::Secret));
-            }
-            if cluster.identity().level == FeatureLevel::FIRST {
-                match self.probe(cluster, hello.from).await {
-                    // Both results are expected of an old peer: a running node hangs up on the
-                    // probe, and its `repair` command holds the port without answering.
-                    Err(HandshakeError::NoHandshake) => {}
-                    Err(error) if error.is_timeout() => {}
-                    // Either the dialer is not the listed peer, or it has mistaken this node for an
-                    // old one.
-                    Ok(_) | Err(_) => return Err(rejected(Rejection::Unverified)),
-                }
-            }
-            old = Some(cluster.admit_old(hello.from).ok_or_else(|| rejected(Rejection::Level))?);
+        self.check_ids(hello, Purpose::Link)
+            .map_err(|why| HandshakeError::Rejected(hello.from, why))?;
+        // Of all releases of the server, only 0.1.0 has no handshake.
+        if self.cluster.is_some() {
+            return Err(HandshakeError::Outdated(hello.from));
         }
-        let connection = Established { stream, bytes, supported: FeatureLevel::FIRST, old };
+        let connection = Established { stream, bytes, supported: FeatureLevel::SUPPORTED };
         Ok(Accepted { connection, hello, purpose: Purpose::Link })
     }
 
@@ -463,6 +454,17 @@ async fn in_time<T, E: From<io::Error>>(
 ) -> Result<T, E> {
     let slow = |_| system::too_slow("the dialer's introduction", HELLO_TIMEOUT);
     timeout_at(deadline, part).await.map_err(slow)?
+}
+
+/// Returns whether a handshake with this verdict must fail because the peer is too old.
+///
+/// A node that is behind only in its level learns the level from a peer's link. It learns nothing
+/// from a client, which would then send commands that its cluster does not allow yet.
+fn is_outdated(ours: Report, theirs: Report, purpose: Purpose, verdict: Option<Rejection>) -> bool {
+    let is_behind = theirs.identity.level < ours.identity.level.min(FeatureLevel::OLDEST);
+    let stays_behind = verdict == Some(Rejection::Level) || purpose == Purpose::Client;
+    purpose != Purpose::Probe
+        && (theirs.supported < FeatureLevel::OLDEST || is_behind && stays_behind)
 }
 
 /// Returns whether this node has a cluster id and the peer has none.

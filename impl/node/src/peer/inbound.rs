@@ -1,6 +1,5 @@
 //! The listener on the peer port, and the connections that it accepts.
 
-use super::cluster::outdated;
 use super::handshake::{Accepted, Dialer, Established, HandshakeError};
 use super::network::Network;
 use super::receive::{Closed, Receiver, Sender};
@@ -114,7 +113,12 @@ impl Inbound {
 
     /// Warns once about each misconfigured dialer.
     fn report(&self, address: SocketAddr, error: &HandshakeError) {
-        let claims = if let HandshakeError::Rejected(peer, _) = error { Some(*peer) } else { None };
+        let claims =
+            if let HandshakeError::Rejected(peer, _) | HandshakeError::Outdated(peer) = error {
+                Some(*peer)
+            } else {
+                None
+            };
         let mut warned = self.warned.borrow_mut();
         // Deduplicate by the text before the colon, because a certificate error includes the
         // current time after it.
@@ -167,15 +171,11 @@ impl Inbound {
     /// Passes a node's frames to the driver, until the connection ends or the node requests a
     /// repair.
     async fn receive(&self, connection: Established, hello: Dialer, sender: Sender) -> Closed {
-        let Established { mut stream, bytes, old, .. } = connection;
+        let Established { mut stream, bytes, .. } = connection;
         let Dialer { from, incarnation, .. } = hello;
         let Network { inputs, data_loss, paths, .. } = &*self.network;
         let receiver = Receiver { from, incarnation, sender, inputs, data_loss, paths };
-        let closed = tokio::select! {
-            biased;
-            () = outdated(old.as_ref()) => Closed::Outdated,
-            closed = receiver.run(&mut stream, bytes) => closed,
-        };
+        let closed = receiver.run(&mut stream, bytes).await;
         if let Closed::Repair(group, layout) = closed
             && let (Some(askers), Some(from)) = (&self.askers, from.configured())
         {

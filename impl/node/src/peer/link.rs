@@ -53,12 +53,6 @@ impl Link {
         self.0.supported.get()
     }
 
-    /// Returns whether a connection is open to a peer that understands the frames of feature
-    /// level 3.
-    pub(crate) fn has_third_level(&self) -> bool {
-        self.0.supported.get() >= Some(FeatureLevel::THIRD)
-    }
-
     /// Signals that the current connection appears to be stuck.
     pub(super) fn suspect(&self) {
         self.0.suspected.notify_waiters();
@@ -69,9 +63,8 @@ impl Link {
         self.0.suspected.notified().await;
     }
 
-    /// Buffers a legacy frame, which every release understands. A peer accepts legacy frames only
-    /// for home groups.
-    pub(crate) fn push_legacy(&self, group: GroupId, frame: &Frame) -> bool {
+    /// Buffers a frame of a group. A peer accepts such frames only for home groups.
+    pub(crate) fn push_plain(&self, group: GroupId, frame: &Frame) -> bool {
         let is_short = matches!(frame, Frame::Message(message) if is_short(message));
         let Ok(group) = u32::try_from(group.0) else { return false };
         self.append(is_short, |buffer| {
@@ -82,20 +75,19 @@ impl Link {
         })
     }
 
-    /// Buffers a packet, as a legacy frame if the packet can be expressed as one.
+    /// Buffers a packet, as a plain frame if the packet can be expressed as one.
     pub(crate) fn push_packet(&self, packet: Packet) -> bool {
-        match packet.into_legacy() {
-            Ok((group, message)) => self.push_legacy(group, &Frame::Message(message)),
+        match packet.into_plain() {
+            Ok((group, message)) => self.push_plain(group, &Frame::Message(message)),
             Err(packet) => {
                 let is_short = packet.message().is_none_or(is_short);
-                self.has_third_level()
-                    && self.append(is_short, |buffer| peer::encode_packet(&packet, buffer))
+                self.append(is_short, |buffer| peer::encode_packet(&packet, buffer))
             }
         }
     }
 
     pub(crate) fn push(&self, frame: &PeerFrame) -> bool {
-        self.has_third_level() && self.append(false, |buffer| frame.encode_into(buffer))
+        self.append(false, |buffer| frame.encode_into(buffer))
     }
 
     /// Buffers an answer or, if the link is down, keeps it for the next connection. This matters
@@ -106,7 +98,7 @@ impl Link {
         if self.is_up() {
             let (answers, bytes) = &mut *self.0.overflow.borrow_mut();
             let is_buffered = answers.is_empty() && self.push(frame);
-            if !is_buffered && self.has_third_level() && *bytes < LINK_ANSWER_BYTES_MAX {
+            if !is_buffered && *bytes < LINK_ANSWER_BYTES_MAX {
                 let mut answer = Vec::new();
                 frame.encode_into(&mut answer);
                 *bytes += answer.len();
@@ -142,9 +134,7 @@ impl Link {
             self.push(&first);
         }
         let parked = self.0.parked.take();
-        if self.has_third_level() {
-            self.append(false, |buffer| buffer.extend(parked));
-        }
+        self.append(false, |buffer| buffer.extend(parked));
         Open(Rc::clone(&self.0))
     }
 }
@@ -169,9 +159,7 @@ impl Open {
                 data_loss.cleared().await;
             }
             std::mem::swap(&mut batch, &mut *self.0.buffer.borrow_mut());
-            if let Some(data_loss) = data_loss
-                && self.0.supported.get() >= Some(FeatureLevel::THIRD)
-            {
+            if let Some(data_loss) = data_loss {
                 data_loss.prefix(&mut batch, &mut position);
             }
             // Flush, because a TLS stream buffers part of the data.
@@ -232,7 +220,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn answers_beyond_the_buffer_wait_for_a_slow_peer() {
         let (link, mut expected) = (Link::default(), Vec::new());
-        let open = link.open(FeatureLevel::THIRD, None);
+        let open = link.open(FeatureLevel::SUPPORTED, None);
         for number in 0..3 * (LINK_BUFFER_BYTES_MAX as u64 >> 20) {
             let answer = Response::Done(vec![7; 1 << 20].into());
             let frame = PeerFrame::Response(Ticket::new(Incarnation(1), number), answer);

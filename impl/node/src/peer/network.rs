@@ -2,7 +2,7 @@
 //! a snapshot, and one link for each connected client. Each link that this node dials has a task
 //! that reconnects whenever the link breaks.
 
-use super::cluster::{Cluster, outdated};
+use super::cluster::Cluster;
 use super::data_loss::SharedDetector;
 use super::discovery::{PortLookup, discover};
 use super::fence::Fence;
@@ -48,6 +48,8 @@ pub(crate) struct Network {
     /// counts as unreachable.
     pub(super) awaits_search: Cell<bool>,
     pub(super) last_failure: RefCell<Option<String>>,
+    /// The peers that were too old at the last attempt to connect, each with the refusal's text.
+    pub(crate) outdated: RefCell<BTreeMap<NodeId, String>>,
     pub(crate) port_lookup: Cell<Option<PortLookup>>,
 }
 
@@ -81,6 +83,7 @@ impl Network {
             changed: Notify::new(),
             awaits_search: Cell::new(false),
             last_failure: RefCell::default(),
+            outdated: RefCell::default(),
             port_lookup: Cell::new(None),
         });
         network.peers().into_iter().for_each(|peer| network.connect(peer));
@@ -164,7 +167,7 @@ impl Network {
     pub(crate) fn send_packet(self: &Rc<Self>, to: NodeId, packet: Packet) {
         let Some(mut link) = self.link(to) else { return };
         if matches!(packet.message(), Some(Message::SnapshotPart { .. }))
-            && link.has_third_level()
+            && link.is_up()
             && self.paths.allows_second_connection(to)
         {
             let mut links = self.snapshot_links.borrow_mut();
@@ -195,6 +198,7 @@ impl Network {
     pub(crate) fn forget(&self, node: NodeId) {
         if !self.awaits_notice(node) && self.peers.addresses.set(node, None) {
             self.links.borrow_mut().remove(&node);
+            self.outdated.borrow_mut().remove(&node);
             self.close_second_connection(node);
             self.data_loss.give_up_on(node);
             // If the input channel is full, the open requests time out instead.
@@ -268,7 +272,13 @@ impl Network {
         while !self.inputs.is_closed() {
             let address = self.address(to).unwrap_or_default();
             let follows_stall = std::mem::take(&mut has_stalled);
-            match self.peers.dial(to, purpose).await {
+            let dialed = self.peers.dial(to, purpose).await;
+            if let Err(error @ HandshakeError::Outdated(_)) = &dialed {
+                self.outdated.borrow_mut().insert(to, self.peers.explain(error));
+            } else {
+                self.outdated.borrow_mut().remove(&to);
+            }
+            match dialed {
                 // A snapshot link does not reconnect by itself. The next snapshot part opens a new
                 // one.
                 dialed if purpose == Purpose::Snapshots => {
@@ -359,12 +369,9 @@ impl Network {
     /// Sends a link's frames until the connection breaks. The peer never sends on this connection,
     /// so any completed read means that the connection has ended.
     async fn send_on(&self, to: NodeId, link: &Link, connection: Established) -> Closed {
-        let Established { stream, supported, old, .. } = connection;
+        let Established { stream, supported, .. } = connection;
         let (mut reading, writing) = tokio::io::split(stream);
         let open = link.open(supported, self.data_loss.greeting(to));
-        if !link.has_third_level() {
-            self.data_loss.give_up_on(to);
-        }
         if (self.peers.addresses.may_move()
             || self.id().configured().and(to.configured()).is_none())
             && let Some(own) = self.address(self.id())
@@ -374,7 +381,6 @@ impl Network {
         let mut unexpected = [0; 1];
         tokio::select! {
             biased;
-            () = outdated(old.as_ref()) => Closed::Outdated,
             read = reading.read(&mut unexpected) => match read {
                 Ok(0) => io::Error::from(io::ErrorKind::ConnectionReset).into(),
                 Ok(_) => Closed::Unexpected,

@@ -25,7 +25,6 @@ use crate::limits::{
 };
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::replica_health::ReplicaHealth;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::peer::PeerFrame;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -41,8 +40,7 @@ pub(crate) struct Paths {
 struct Path {
     /// The number of ticks since bytes last arrived directly from the node.
     quiet: u32,
-    /// The health levels that the node last announced on the current connection. A node of an
-    /// earlier release announces none.
+    /// The health levels that the node last announced on the current connection.
     replica_health: Option<ReplicaHealth>,
     /// The node that acts as the relay, and the number of ticks until the relay expires.
     relay_route: Option<(NodeId, u32)>,
@@ -270,9 +268,7 @@ impl Network {
         let Some(link) = self.link(node).filter(|it| it.is_up() && node < FIRST_CLIENT) else {
             return;
         };
-        let announces =
-            path.replica_health.is_some() || link.supported() >= Some(FeatureLevel::SEVENTH);
-        let is_silent = announces && path.quiet >= MUTE_TICKS;
+        let is_silent = path.quiet >= MUTE_TICKS;
         if is_silent {
             // The ping also gives TCP something to deliver. Without outstanding data, TCP never
             // notices that a peer has lost power.

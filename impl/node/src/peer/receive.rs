@@ -31,8 +31,6 @@ pub(super) enum Closed {
     Unexpected,
     #[error("the peer asks for a repair")]
     Repair(GroupNumber, Layout),
-    #[error("the peer runs a release below the cluster's feature level")]
-    Outdated,
     #[error("too many clients are connected")]
     TooManyClients,
     #[error("this node is stopping")]
@@ -107,16 +105,16 @@ impl Receiver<'_> {
         let mut frames = Vec::new();
         while let Some(frame) = peer::take(bytes)? {
             match (self.sender, frame) {
-                (Sender::Peer | Sender::Repair, AnyFrame::Legacy(Frame::Repair(said))) => {
+                (Sender::Peer | Sender::Repair, AnyFrame::Plain(Frame::Repair(said))) => {
                     let Repair::Asks(group, layout) = said else { return Err(Closed::Unexpected) };
                     return Err(Closed::Repair(group, layout));
                 }
-                (_, AnyFrame::Legacy(Frame::Hello(_))) => return Err(Closed::Unexpected),
-                (Sender::Peer, AnyFrame::Legacy(Frame::Group(named))) => {
+                (_, AnyFrame::Plain(Frame::Hello(_))) => return Err(Closed::Unexpected),
+                (Sender::Peer, AnyFrame::Plain(Frame::Group(named))) => {
                     *group = GroupId(named.0.into());
                 }
-                (Sender::Peer, AnyFrame::Legacy(frame)) => {
-                    frames.push(Arrived::Legacy(*group, frame));
+                (Sender::Peer, AnyFrame::Plain(frame)) => {
+                    frames.push(Arrived::Plain(*group, frame));
                 }
                 (Sender::Peer, AnyFrame::Packet(packet)) => frames.push(Arrived::Packet(packet)),
                 (

@@ -6,7 +6,6 @@ mod events;
 mod handshake;
 mod hosts;
 mod list;
-mod versions;
 
 use bytes::BytesMut;
 use list::{List, append, number};
@@ -18,15 +17,17 @@ use ringleader_core::machine::Effect;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_node::limits::LOG_BACKLOG_BYTES_MAX;
 use ringleader_node::{
-    Handle, Hosted, NodeError, Options, Outcome, Pipe, Reader, RefusedBecause, Running, Started,
+    Cluster, Handle, Hosted, NodeError, NodeOptions, Options, Outcome, Pipe, Reader,
+    RefusedBecause, Running,
 };
 use ringleader_replica::flight::retell;
+use ringleader_replica::host::States;
 use ringleader_replica::{ReplicatedState as _, Role, Tuning};
 use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, Fault, FaultyDisk, SimulatedDisk};
 use ringleader_storage::wal::{self, Wal};
-use ringleader_wire::frame::{
-    self, Answered, Forward, ForwardOutcome, ForwardRequest, Frame, GroupNumber, Hello, Incarnation,
-};
+use ringleader_wire::cluster::{Handshake, Purpose};
+use ringleader_wire::frame::{self, Frame, GroupNumber, Hello, Incarnation};
+use ringleader_wire::peer::{self, Access, AnyFrame, PeerFrame, Response, Ticket};
 use ringleader_wire::{Command, recording};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -79,7 +80,7 @@ struct Group {
     /// The directory in which a halted replica writes its crash dump.
     evidence: Option<PathBuf>,
     /// The cluster view to give to the next node that is started.
-    cluster: Option<ringleader_node::Cluster>,
+    cluster: Option<Cluster>,
 }
 
 struct Node {
@@ -169,22 +170,20 @@ impl Group {
         let peers = self.addresses.clone();
         // Include the port in the incarnation, because the handshake uses the incarnation to tell
         // apart two processes with the same id.
-        let port = self.cluster.as_ref().map_or(0, |_| listener.local_addr().unwrap().port());
+        let port = listener.local_addr().unwrap().port();
         let incarnation = u64::from(id.0) + 100 + (u64::from(port) << 8);
         let (group, tuning) = (self.config(id), self.tuning);
         let evidence = self.evidence.clone();
         let options =
             Options { group, peers, tls: None, tuning, incarnation, skew: None, evidence };
         let states = (0..groups).map(|_| List::default()).collect();
-        let Started { replicas, running } = match self.cluster.take() {
-            None => ringleader_node::start(options, wal, &recovered, states, listener),
-            Some(cluster) => ringleader_node::start_in_cluster(
-                options, cluster, wal, &recovered, states, listener,
-            ),
-        }
-        .unwrap();
-        let parts = |Hosted { handle, reader }| (handle, reader);
-        (replicas.into_iter().map(parts).collect(), running)
+        let cluster =
+            self.cluster.take().unwrap_or_else(|| Cluster::new(handshake::raised(), None));
+        let (options, states) = (NodeOptions::new(options, cluster), States::Fixed(states));
+        let (node, running) =
+            ringleader_node::Node::start(options, wal, &recovered, states, listener).unwrap();
+        let replicas = node.groups().into_iter().map(|group| node.group(group, &[]));
+        (replicas.map(|Hosted { handle, reader }| (handle, reader)).collect(), running)
     }
 }
 
@@ -593,43 +592,45 @@ struct Puppet {
 impl Puppet {
     /// Makes a node follow the mock leader, and accepts that node's link.
     async fn lead(group: &Group, listener: &TcpListener, node: &Node) -> Self {
-        let mut speaks = TcpStream::connect(&group.addresses[&ReplicaId(0)]).await.unwrap();
-        let hello = Hello { from: ReplicaId(1), to: ReplicaId(0), incarnation: Incarnation(7) };
-        speaks.write_all(&encoded(&Frame::Hello(hello))).await.unwrap();
+        let (hears, own) = (Self::accept(listener, Purpose::Link).await, handshake::report(8, 8));
+        let hello = Hello { from: ReplicaId(1), to: ReplicaId(0), incarnation: own.incarnation };
+        let greeting = Handshake::Greeting(hello, Purpose::Link, own, [0; 16]);
+        let ((mut speaks, rejection), _) =
+            tokio::join!(handshake::dial(group, greeting), Self::accept(listener, Purpose::Probe));
+        assert_eq!(rejection, None);
         let (prev, commit) = (LogEnd::default(), LogIndex(0));
         let append = Message::Append { term: Term(5), prev, entries: Vec::new(), commit };
         speaks.write_all(&encoded(&Frame::Message(append))).await.unwrap();
-        let (hears, _) = listener.accept().await.unwrap();
-        let mut puppet = Self { speaks, hears, bytes: BytesMut::new() };
-        assert!(matches!(puppet.hear().await, Frame::Hello(_)));
         while node.handle.status().leader != Some(ReplicaId(1)) {
             tokio::task::yield_now().await;
         }
-        puppet
+        Self { speaks, hears, bytes: BytesMut::new() }
     }
 
-    async fn hear(&mut self) -> Frame {
-        loop {
-            if let Some(frame) = frame::take(&mut self.bytes).unwrap() {
-                return frame;
-            }
-            assert!(self.hears.read_buf(&mut self.bytes).await.unwrap() > 0, "the node hung up");
-        }
+    async fn accept(listener: &TcpListener, purpose: Purpose) -> TcpStream {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        let greeting = handshake::answer(&mut stream, None, handshake::report(8, 8)).await;
+        assert!(matches!(greeting, Handshake::Greeting(_, it, ..) if it == purpose));
+        stream
     }
 
     /// Returns the next request that the node forwards.
-    async fn forwarded(&mut self) -> Forward {
+    async fn forwarded(&mut self) -> (Ticket, Access, Command) {
         loop {
-            if let Frame::Forward(forward) = self.hear().await {
-                return forward;
+            match peer::take(&mut self.bytes).unwrap() {
+                Some(AnyFrame::Peer(PeerFrame::Request(ticket, _, access, command))) => {
+                    return (ticket, access, command);
+                }
+                Some(_) => {}
+                None => assert!(self.hears.read_buf(&mut self.bytes).await.unwrap() > 0),
             }
         }
     }
 
-    async fn answer(&mut self, to: &Forward, outcome: ForwardOutcome) {
-        let Forward { incarnation, id, .. } = *to;
-        let answered = Frame::Answered(Answered { incarnation, id, outcome });
-        self.speaks.write_all(&encoded(&answered)).await.unwrap();
+    async fn answer(&mut self, to: Ticket, response: Response) {
+        let mut bytes = Vec::new();
+        PeerFrame::Response(to, response).encode_into(&mut bytes);
+        self.speaks.write_all(&bytes).await.unwrap();
     }
 }
 
@@ -657,8 +658,8 @@ fn a_write_that_the_leader_may_have_seen_is_unknown_when_it_goes_away() {
         let (node, mut puppet, _listener) = follower_of_a_puppet().await;
         let handle = node.handle.clone();
         let write = asking(async move { handle.write(append(1)).await });
-        let forward = puppet.forwarded().await;
-        assert_eq!(forward.request, ForwardRequest::Write(append(1)));
+        let (_, access, command) = puppet.forwarded().await;
+        assert_eq!((access, command), (Access::Write, append(1)));
         drop(puppet);
         assert_eq!(write.await.unwrap(), Outcome::Unknown);
     });
@@ -676,10 +677,14 @@ fn a_replica_that_stops_itself_leaves_a_file_that_tells_why() {
             let append = Message::Append { term, prev, entries, commit };
             puppet.speaks.write_all(&encoded(&Frame::Message(append))).await.unwrap();
         }
-        let found = directory.path().join("group-0-0000000000000064.flight");
-        while !found.exists() {
+        let found = loop {
+            let mut files = directory.path().read_dir().unwrap().map(|it| it.unwrap().path());
+            if let Some(found) = files.find(|it| it.extension().is_some_and(|it| it == "flight")) {
+                break found;
+            }
             tokio::task::yield_now().await;
-        }
+        };
+        assert!(found.file_name().unwrap().to_str().unwrap().starts_with("group-0-"));
         assert_eq!(node.handle.status().role, Role::Halted);
         let file = std::fs::read(found).unwrap();
         let recording = recording::decode(&file).unwrap();
@@ -719,7 +724,7 @@ fn a_halted_group_and_an_unknown_one_leave_the_others_running() {
         assert_eq!(node.handle.status().role, Role::Halted);
         let write = asking(async move { other.write(append(1)).await });
         let forward = puppet.forwarded().await;
-        puppet.answer(&forward, ForwardOutcome::Done(append(0))).await;
+        puppet.answer(forward.0, Response::Done(append(0))).await;
         assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
     });
 }
@@ -731,13 +736,11 @@ fn a_read_is_asked_again_when_the_leader_goes_away_and_returns() {
         let handle = node.handle.clone();
         let read = asking(async move { handle.read(Command::default()).await });
         puppet.forwarded().await;
-        let (hears, _) = {
-            drop(puppet.hears);
-            listener.accept().await.unwrap()
-        };
+        drop(puppet.hears);
+        let hears = Puppet::accept(&listener, Purpose::Link).await;
         puppet = Puppet { speaks: puppet.speaks, hears, bytes: BytesMut::new() };
         let again = puppet.forwarded().await;
-        puppet.answer(&again, ForwardOutcome::Done(append(4))).await;
+        puppet.answer(again.0, Response::Done(append(4))).await;
         assert_eq!(read.await.unwrap(), Outcome::Done(append(4)));
     });
 }
@@ -749,10 +752,10 @@ fn a_write_is_sent_again_only_after_it_was_certainly_not_taken() {
         let handle = node.handle.clone();
         let write = asking(async move { handle.write(append(1)).await });
         let first = puppet.forwarded().await;
-        puppet.answer(&first, ForwardOutcome::NotLeader { leader: None }).await;
+        puppet.answer(first.0, Response::NotLeader(None)).await;
         let again = puppet.forwarded().await;
-        assert_eq!(again.request, first.request);
-        puppet.answer(&again, ForwardOutcome::Done(append(0))).await;
+        assert_eq!((again.1, &again.2), (first.1, &first.2));
+        puppet.answer(again.0, Response::Done(append(0))).await;
         assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
     });
 }
@@ -764,9 +767,9 @@ fn answers_to_an_earlier_process_are_not_taken_for_ours() {
         let handle = node.handle.clone();
         let write = asking(async move { handle.write(append(1)).await });
         let forward = puppet.forwarded().await;
-        let earlier = Forward { incarnation: Incarnation(1), ..forward.clone() };
-        puppet.answer(&earlier, ForwardOutcome::Done(append(99))).await;
-        puppet.answer(&forward, ForwardOutcome::Done(append(0))).await;
+        let earlier = Ticket::new(Incarnation(1), forward.0.number);
+        puppet.answer(earlier, Response::Done(append(99))).await;
+        puppet.answer(forward.0, Response::Done(append(0))).await;
         assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
     });
 }

@@ -22,7 +22,7 @@ pub const ANSWERS_BYTES_MAX: usize = 1 << 20;
 /// database's.
 const MAGIC: u8 = b'E';
 /// The first format version of requests and snapshots. Everything that this version can express is
-/// still written in it, so that an earlier release can share a cluster with this one.
+/// still written in it, so that its bytes never change.
 pub(super) const VERSION: u8 = 1;
 /// The version that adds the member table and states on disk.
 pub(super) const SECOND_VERSION: u8 = 2;

@@ -38,7 +38,7 @@ pub enum Origin {
     Earlier,
     /// The directory belongs to a founder, and started empty.
     Founder,
-    /// The directory started empty, and its member has met a peer that runs or has run an earlier
+    /// The directory started empty, and its member has met a peer that has run an earlier
     /// release.
     Mixed,
     /// The directory belongs to a member that joins an existing cluster, and started empty.
@@ -73,11 +73,9 @@ impl Origin {
         })
     }
 
-    /// Returns whether a leader with this origin may generate the final id before it has heard from
-    /// every member. With any other origin the leader must wait, because a member that is down
-    /// might run an earlier release and would be locked out.
+    /// Returns whether a leader with this origin takes its cluster for a new one.
     #[must_use]
-    pub fn founds_at_once(self) -> bool {
+    pub fn is_of_new_cluster(self) -> bool {
         matches!(self, Self::Founder | Self::Backup(_))
     }
 }

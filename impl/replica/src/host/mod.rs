@@ -82,7 +82,6 @@ use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_protocols::host::sleep::Sleep;
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_storage::store::Store;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::full_recording;
 use sleep::Sleeping;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -103,7 +102,6 @@ pub struct Now {
 /// again.
 pub struct Host<S: ReplicatedState> {
     config: HostConfig,
-    level: FeatureLevel,
     peers: BTreeSet<NodeId>,
     /// The round-trip times to the peers whose links are slow.
     round_trips: BTreeMap<NodeId, Tick>,
@@ -138,11 +136,6 @@ pub struct Host<S: ReplicatedState> {
 
 #[expect(clippy::missing_errors_doc, reason = "the type's documentation covers all methods")]
 impl<S: ReplicatedState> Host<S> {
-    /// Sets the cluster's feature level.
-    pub fn set_level(&mut self, level: FeatureLevel) {
-        self.level = level;
-    }
-
     /// Sets the other nodes of the cluster.
     pub fn set_peers(&mut self, peers: impl IntoIterator<Item = NodeId>) {
         self.peers = peers.into_iter().filter(|&peer| peer != self.config.node).collect();
@@ -261,7 +254,7 @@ impl<S: ReplicatedState> Host<S> {
     pub fn next_deadline(&self) -> Option<Tick> {
         let timer = self.timers.first().map(|&(at, _)| at);
         let at_once = (!self.ready.is_empty()).then_some(Tick(0));
-        [timer, at_once, self.beat_deadline(), self.flow.log_reads.next_deadline()]
+        [timer, at_once, Some(self.beat_deadline()), self.flow.log_reads.next_deadline()]
             .into_iter()
             .flatten()
             .min()

@@ -8,7 +8,6 @@ use ringleader_core::group::Message;
 use ringleader_core::ids::Tick;
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_wire::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::full_recording;
 use ringleader_wire::packet::{Envelope, Packet};
 
@@ -82,7 +81,6 @@ impl<S: ReplicatedState> Host<S> {
     fn send_peer_list(&mut self, now: Now, to: NodeId, group: GroupId) {
         if let Some(hosted) = self.replicas.get_mut(&group)
             && hosted.peer_list_due <= now.timers
-            && self.level >= FeatureLevel::THIRD
         {
             hosted.peer_list_due = Tick(now.timers.0 + PEER_LIST_INTERVAL.0);
             let packet = Packet::Roster(group, hosted.record.roster.clone());

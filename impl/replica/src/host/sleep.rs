@@ -2,8 +2,7 @@
 //! Instead, its node sends one *beat* (a node-level heartbeat) to each peer on behalf of all
 //! groups.
 //!
-//! This module sends the beats, and suspends and restarts the replicas' timers. No group sleeps
-//! below feature level 3, because peers at those levels do not understand beats.
+//! This module sends the beats, and suspends and restarts the replicas' timers.
 
 use super::action::HostAction;
 use super::start::HostConfig;
@@ -14,7 +13,6 @@ use ringleader_core::ids::Tick;
 use ringleader_protocols::host::sleep::{Beat, Config, Local, Notice, Output, Sleep};
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_wire::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeSet;
 
@@ -42,19 +40,16 @@ impl<S: ReplicatedState> Host<S> {
         self.sleeping.rules.is_asleep(group)
     }
 
-    fn may_sleep(&self) -> bool {
-        self.level >= FeatureLevel::THIRD
-    }
-
-    pub(super) fn beat_deadline(&self) -> Option<Tick> {
-        self.may_sleep().then_some(self.sleeping.beat_due)
+    pub(super) fn beat_deadline(&self) -> Tick {
+        self.sleeping.beat_due
     }
 
     /// Sends the beats if they are due, and wakes the next queued replicas.
     pub(super) fn beat(&mut self, now: Now) -> Result<(), StateError> {
-        let Some(due) = self.beat_deadline().filter(|&due| due <= now.timers) else {
+        let due = self.beat_deadline();
+        if due > now.timers {
             return Ok(());
-        };
+        }
         // Do not catch up on missed ticks. After a pause the peers' beats may still be unread in
         // the socket, so a burst of ticks could make live peers look silent.
         let interval = self.config.group.heartbeat_interval.0;
@@ -82,9 +77,7 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     pub(super) fn on_beat(&mut self, from: NodeId, beat: &Beat) {
-        if self.may_sleep() {
-            self.sleeping.rules.on_beat(from, beat);
-        }
+        self.sleeping.rules.on_beat(from, beat);
     }
 
     pub(super) fn on_notice(
@@ -133,9 +126,6 @@ impl<S: ReplicatedState> Host<S> {
         group: GroupId,
         ask: impl FnOnce(&mut Sleep, &Local<'_, Command>, &mut Vec<Output>) -> T,
     ) -> Result<Option<T>, StateError> {
-        if !self.may_sleep() {
-            return Ok(None);
-        }
         let running = self.replicas.get(&group).filter(|it| !it.replica.is_halted());
         let Some(hosted) = running else { return Ok(None) };
         let local = Local::new(group, hosted.replica.group(), &hosted.record.roster);

@@ -15,7 +15,6 @@ use ringleader_core::ids::{LogIndex, Tick};
 use ringleader_protocols::host::{GroupId, NodeId, Origin, Record, Registry};
 use ringleader_storage::store::{Store, View};
 use ringleader_storage::wal::{self, Lsn, Recovered};
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -125,7 +124,6 @@ impl<S: ReplicatedState> Host<S> {
             log_space: LogSpace::new(log, config.tuning),
             sleeping: Sleeping::new(&config),
             config,
-            level: FeatureLevel::FIRST,
             peers: BTreeSet::new(),
             round_trips: BTreeMap::new(),
             store,

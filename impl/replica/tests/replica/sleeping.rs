@@ -12,7 +12,6 @@ use ringleader_replica::{Event, Outcome, Tuning};
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::wal::{Options, Wal};
 use ringleader_wire::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::packet::Packet;
 use std::sync::Arc;
 
@@ -30,7 +29,6 @@ struct Node {
 
 struct Hosts {
     nodes: Vec<Node>,
-    level: FeatureLevel,
     now: u64,
     in_flight: Vec<(usize, usize, Packet)>,
     /// The numbers of packets sent: first the beats, then all other packets.
@@ -44,9 +42,9 @@ fn groups() -> impl Iterator<Item = GroupId> {
 
 impl Hosts {
     /// Creates a cluster that has been idle for a while.
-    fn new(level: FeatureLevel) -> Self {
+    fn new() -> Self {
         let (nodes, in_flight, outcomes) = Default::default();
-        let mut hosts = Self { nodes, level, now: 0, in_flight, sent: (0, 0), outcomes };
+        let mut hosts = Self { nodes, now: 0, in_flight, sent: (0, 0), outcomes };
         for id in 0..3 {
             hosts.nodes.push(hosts.boot(id, Arc::new(SimulatedDisk::new())));
         }
@@ -78,7 +76,6 @@ impl Hosts {
         let states = States::Fixed(groups().map(|_| List::restart(&Kept::default())).collect());
         let config = HostConfig::new(NodeId(id), group, Tuning::default(), self.now + 100 * id);
         let (mut host, _) = Host::recover(config, states, &log, self.now()).unwrap();
-        host.set_level(self.level);
         host.set_peers((0..3).map(NodeId));
         Node { host, wal, disk, is_up: true }
     }
@@ -173,7 +170,7 @@ impl Hosts {
 
 #[test]
 fn idle_groups_send_nothing_but_one_beat_per_pair_of_nodes_that_share_a_group() {
-    let mut hosts = Hosts::new(FeatureLevel::THIRD);
+    let mut hosts = Hosts::new();
     assert!(hosts.all_sleep());
     // Add peers that have joined the cluster but hold no replica of these groups.
     hosts.nodes.iter_mut().for_each(|it| it.host.set_peers((0..3).chain(64..90).map(NodeId)));
@@ -183,15 +180,8 @@ fn idle_groups_send_nothing_but_one_beat_per_pair_of_nodes_that_share_a_group() 
 }
 
 #[test]
-fn nothing_sleeps_below_feature_level_3() {
-    let hosts = Hosts::new(FeatureLevel::SECOND);
-    assert!(hosts.up().all(|(_, host)| groups().all(|group| !host.is_asleep(group))));
-    assert_eq!(hosts.sent.0, 0);
-}
-
-#[test]
 fn a_request_wakes_one_group_and_followers_are_current_before_it_sleeps_again() {
-    let mut hosts = Hosts::new(FeatureLevel::THIRD);
+    let mut hosts = Hosts::new();
     let (group, terms) = (GroupId(3), hosts.terms());
     hosts.write(group);
     hosts.request(group, Event::Read { id: RequestId(2), query: Command::default() });
@@ -206,8 +196,11 @@ fn a_request_wakes_one_group_and_followers_are_current_before_it_sleeps_again() 
 
 #[test]
 fn failover_takes_about_as_long_as_without_sleep() {
-    let [awake, asleep] =
-        [FeatureLevel::SECOND, FeatureLevel::THIRD].map(|level| Hosts::new(level).failover_times());
+    let (mut awake, asleep) = (Hosts::new(), Hosts::new());
+    groups().for_each(|group| awake.write(group));
+    awake.run(HEARTBEAT / 2);
+    assert!(awake.up().all(|(_, host)| groups().all(|group| !host.is_asleep(group))));
+    let [awake, asleep] = [awake, asleep].map(Hosts::failover_times);
     assert!(awake.len() > 1 && asleep.len() > 1);
     let mean = |times: &[u64]| times.iter().sum::<u64>() / times.len() as u64;
     assert!(mean(&asleep) < mean(&awake) + TIMEOUT / 2, "{asleep:?} against {awake:?}");
@@ -216,7 +209,7 @@ fn failover_takes_about_as_long_as_without_sleep() {
 
 #[test]
 fn groups_sleep_beside_a_dead_member_which_catches_up_when_it_returns() {
-    let mut hosts = Hosts::new(FeatureLevel::THIRD);
+    let mut hosts = Hosts::new();
     hosts.nodes[2].is_up = false;
     hosts.run(6 * TIMEOUT);
     groups().for_each(|group| hosts.write(group));
@@ -231,7 +224,7 @@ fn groups_sleep_beside_a_dead_member_which_catches_up_when_it_returns() {
 
 #[test]
 fn a_restart_that_misses_no_beat_still_wakes_the_followers() {
-    let mut hosts = Hosts::new(FeatureLevel::THIRD);
+    let mut hosts = Hosts::new();
     assert!(groups().any(|group| hosts.leader(group) == Some(0)));
     hosts.restart(0);
     hosts.run(6 * TIMEOUT);

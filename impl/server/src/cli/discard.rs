@@ -12,7 +12,6 @@ use ringleader_protocols::history::{Ground, may_discard};
 use ringleader_protocols::host::NodeId;
 use ringleader_system::task::concurrently;
 use ringleader_system::while_connecting;
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -26,8 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) enum Need {
     /// Every group works without the store.
     None,
-    /// The cluster runs an earlier release, which may not support the check.
-    Unchecked,
     /// The store must be kept, for the given reason.
     Kept(String),
 }
@@ -70,10 +67,6 @@ async fn groups_in_need(registry: &Registry, node: NodeId) -> Option<Groups> {
 /// Asks the cluster whether it needs the store of `node`, without retrying. `registry` must belong
 /// to a client that has connected to the cluster.
 pub(super) async fn need_of(registry: &Registry, node: NodeId) -> Need {
-    let level = || registry.node().cluster().identity().level;
-    if level() < FeatureLevel::THIRD {
-        return Need::Unchecked;
-    }
     let needed_by = groups_in_need(registry, node).await;
     match needed_by {
         _ if may_discard(Ground::Replaced {
@@ -85,7 +78,6 @@ pub(super) async fn need_of(registry: &Registry, node: NodeId) -> Need {
         Some(groups) => {
             Need::Kept(format!("too few up-to-date replicas of {groups} answer without it"))
         }
-        None if level() < FeatureLevel::FIFTH => Need::Unchecked,
         None => Need::Kept(
             "the control plane does not answer, so nobody can tell what needs it".to_owned(),
         ),

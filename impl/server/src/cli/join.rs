@@ -105,7 +105,7 @@ impl Joined {
     /// Gives a node that has just started the id of its cluster and the addresses of its peers.
     pub(super) fn introduce(self, node: &Node<NodeState>) -> Result<(), Failure> {
         let id = self.cluster.parse().ok();
-        if id.is_none() || !node.cluster().learn(Identity::new(id, FeatureLevel::THIRD)) {
+        if id.is_none() || !node.cluster().learn(Identity::new(id, FeatureLevel::OLDEST)) {
             return Err(Failure::Storage(format!("{FILE} and node.toml name different clusters")));
         }
         // Prefer the addresses from the store, if it has any, because they are newer.
@@ -134,7 +134,7 @@ pub(super) fn use_seeds(node: &Node<NodeState>, config: &Config) {
 /// Returns the `Cluster` and the TLS settings with which a process uses the peer port before it
 /// knows the cluster's id.
 pub(super) fn outsider(config: &Config) -> Result<(Cluster, Option<PeerTls>), Failure> {
-    let unknown = Identity::new(None, FeatureLevel::FIRST);
+    let unknown = Identity::new(None, FeatureLevel::OLDEST);
     let cluster = config.cluster(unknown)?;
     Ok((cluster, config.peer_tls.as_ref().map(NodeTls::load).transpose()?))
 }
@@ -273,7 +273,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
             Err(Failure::NoAnswer(refusal.to_string()))
         }
         _ => Err(Failure::NoAnswer(
-            "the control plane does not answer; it needs a majority and feature level 3".to_owned(),
+            "the control plane does not answer; it needs a majority".to_owned(),
         )),
     }
 }

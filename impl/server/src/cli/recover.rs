@@ -309,10 +309,6 @@ fn consequences(plan: &Plan) -> Vec<String> {
          each table that is missing".to_owned()
     }));
     let indexed = Some(list(&plan.indexed_tables)).filter(|_| !plan.indexed_tables.is_empty());
-    let (lost, rebuilt) = if plan.rebuilds_itself { (None, indexed) } else { (indexed, None) };
-    lines.extend(lost.map(|it| {
-        format!("  - updates of the global indexes of: {it}; delete and create those indexes again")
-    }));
     let stores = plan.set_aside.iter().map(|(node, name)| {
         format!("  - a store that node {node} has set aside: stop it, run `ringleader recover --config FILE --use-store {name}`, start it, and plan again")
     });
@@ -326,17 +322,12 @@ fn consequences(plan: &Plan) -> Vec<String> {
         lines.push("\nWhat else may hold lost writes:".to_owned());
         lines.append(&mut holders);
     }
-    if plan.rebuilds_itself {
-        lines.push(
-            "\nWhat the cluster rebuilds afterwards, while its health says `rebuilding`:"
-                .to_owned(),
-        );
-        lines.extend(rebuilt.map(|it| format!("  - the global indexes of: {it}")));
-        lines.extend(
-            plan.has_regions.then(|| "  - global tables, from the other regions".to_owned()),
-        );
-        lines.push("  - the caches of nodes and routers".to_owned());
-    }
+    lines.push(
+        "\nWhat the cluster rebuilds afterwards, while its health says `rebuilding`:".to_owned(),
+    );
+    lines.extend(indexed.map(|it| format!("  - the global indexes of: {it}")));
+    lines.extend(plan.has_regions.then(|| "  - global tables, from the other regions".to_owned()));
+    lines.push("  - the caches of nodes and routers".to_owned());
     lines
 }
 

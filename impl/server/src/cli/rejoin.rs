@@ -189,7 +189,7 @@ impl Forgotten {
                 }
                 // A wiped node has no data that the cluster could need.
                 _ if self.is_empty => return Ok(()),
-                Need::None | Need::Unchecked => return Ok(()),
+                Need::None => return Ok(()),
                 Need::Kept(why) => {
                     let why = format!("its store stays, because {why}");
                     if !wait.goes_on(&why) {

@@ -193,7 +193,7 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     }
     seeds.extend(joined.iter().flat_map(Joined::seeds));
     let mut renewal = Renewal::begin(config)?;
-    let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::FIRST));
+    let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::OLDEST));
     // Use the stored addresses only if the cluster's id is known, because an old address could lead
     // to another cluster.
     let stored = if identity.cluster.is_some() { renewal.old_addresses() } else { Vec::new() };
@@ -342,7 +342,7 @@ impl Peers<'_> {
                     )));
                 }
                 Need::Kept(_) if is_sound => tokio::time::sleep(RETRY_DELAY).await,
-                need @ (Need::None | Need::Unchecked | Need::Kept(_)) => return Ok(need),
+                need @ (Need::None | Need::Kept(_)) => return Ok(need),
             }
         }
     }
@@ -354,20 +354,13 @@ impl Peers<'_> {
         let asking = async {
             cluster_settings::ask(node, node.connected(CONTROL_TIMEOUT).await.ok()?).await
         };
-        match while_connecting(CONTROL_TIMEOUT, asking).await.flatten() {
-            Some(settings) => {
-                settings.check_encryption(self.config)?;
-                first_key::check_new_store(self.config, node, Some(self.id), &settings.report)
-                    .await?;
-                Ok(true)
-            }
-            // The peers may run a release without encryption, which cannot answer.
-            None if self.cluster.identity().level < FeatureLevel::FIFTH => Ok(true),
-            None => {
-                said.push("no peer has said whether the cluster is encrypted".to_owned());
-                Ok(false)
-            }
-        }
+        let Some(settings) = while_connecting(CONTROL_TIMEOUT, asking).await.flatten() else {
+            said.push("no peer has said whether the cluster is encrypted".to_owned());
+            return Ok(false);
+        };
+        settings.check_encryption(self.config)?;
+        first_key::check_new_store(self.config, node, Some(self.id), &settings.report).await?;
+        Ok(true)
     }
 
     /// Adds a line to `said` for each peer that cannot be reached or belongs to another cluster,

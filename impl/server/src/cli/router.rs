@@ -15,7 +15,6 @@ use ringleader_group_state::NodeState;
 use ringleader_node::Node;
 use ringleader_system::exit::Failure;
 use ringleader_system::process;
-use ringleader_wire::cluster::FeatureLevel;
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,7 +143,7 @@ fn next_start(arguments: &Arguments, running: &Config) -> ringleader_health::Loa
     })
 }
 
-/// Waits until a node has reported the cluster's settings, and the cluster can serve a router.
+/// Waits until a node has reported the cluster's settings.
 async fn connect(node: &Node<NodeState>, mut wait: join::Wait) -> Result<SharedSettings, String> {
     loop {
         match attempt(node).await {
@@ -156,12 +155,5 @@ async fn connect(node: &Node<NodeState>, mut wait: join::Wait) -> Result<SharedS
 
 async fn attempt(node: &Node<NodeState>) -> Result<SharedSettings, String> {
     let peer = node.connected(ATTEMPT).await?;
-    let cause = match cluster_settings::ask(node, peer).await {
-        Some(settings) if node.cluster().identity().level >= FeatureLevel::THIRD => {
-            return Ok(settings);
-        }
-        Some(_) => "the cluster has not reached feature level 3; upgrade every node first",
-        None => "the node does not serve routers; upgrade every node first",
-    };
-    Err(cause.to_owned())
+    cluster_settings::ask(node, peer).await.ok_or_else(|| "the node does not answer".to_owned())
 }

@@ -9,7 +9,6 @@ use ringleader_frontend::reply::status::{ReplicaRole, StatusDocument};
 use ringleader_global::reply::RegionReport;
 use ringleader_health::reply::{HealthReport, Problem, Status};
 use ringleader_system::exit::Failure;
-use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -58,11 +57,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         .iter()
         .map(|it| (it.as_str(), endpoint::status(it, &arguments.trust)))
         .collect();
-    // The control plane exists from feature level 3 on.
-    let has_control = |status: &Received<StatusDocument>| {
-        status.node.as_ref().and_then(|it| it.feature_level) >= Some(FeatureLevel::THIRD)
-    };
-    let asked = answers.iter().find(|(_, answer)| answer.as_ref().is_ok_and(has_control));
+    let asked =
+        answers.iter().find(|(_, answer)| answer.as_ref().is_ok_and(|it| it.node.is_some()));
     let asked = asked.filter(|_| !arguments.check);
     let cluster = asked.map(|(endpoint, _)| endpoint::cluster(endpoint, &arguments.trust));
     let replication = asked.and_then(|(endpoint, _)| regions(endpoint, &arguments.trust).ok());

@@ -16,7 +16,6 @@ use ringleader_replica::{LogRecord, Replica, Tuning};
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_storage::wal::{Options, Wal};
-use ringleader_wire::cluster::FeatureLevel;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -109,7 +108,6 @@ impl<S: EmbeddedState> Member<S> {
         host.replica(GROUP)
             .map_or(Ok(()), |it| it.state().check_start(it.group()))
             .map_err(failure)?;
-        host.set_level(FeatureLevel::THIRD);
         host.set_peers((0..MEMBERS.into()).map(NodeId));
         let (queued, in_flight, tasks, jobs, wakes_at) = Default::default();
         let process =

@@ -64,7 +64,7 @@ exemptions! {
     /// fault was active or a table changed between the two reads, and that the process has logged
     /// that its read floor lapsed.
     LapsedFloor "an eventual read goes back", "internals/routing.md",
-        "Reads may go back after a restart, a recovery or a forgotten map, with replicas of earlier releases, or if no leader answers in time.";
+        "Reads may go back after a restart, a recovery or a forgotten map, or if no leader answers in time.";
     /// A transaction may take effect twice if one of its attempts runs after the table of its first item was deleted.
     TokenOfDeletedTable "a token goes with its table", "reference/api-support.md",
         "Runs as a new request if that table had partitions, because the token is kept with the first item.";

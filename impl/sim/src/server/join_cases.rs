@@ -323,7 +323,7 @@ fn a_home_group_that_has_grown_spreads_over_zones_that_come_later() {
 }
 
 #[test]
-fn a_request_that_waited_for_a_join_meets_the_clusters_feature_level() {
+fn a_request_for_a_backup_waits_for_a_join() {
     run(0, |site| async move {
         site.bootstrap("").await;
         let node = site.add(Role::Joiner, 3, &join(&[0], PEER_PORT));

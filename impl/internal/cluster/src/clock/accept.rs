@@ -1,7 +1,7 @@
 //! Reports the nodes' clocks to an operator, and makes the cluster accept a time that the operator
 //! knows to be right.
 
-use super::compare::{Answer, ask, describe};
+use super::compare::{ask, describe};
 use super::reply::{ClockReport, NodeClock};
 use super::{dispute, held_gap, keeper, moment, pending_step, unix_ms, update};
 use crate::peer_service::PeerService;
@@ -42,7 +42,7 @@ pub(super) fn serve(node: &Node) {
 }
 
 async fn vote_of(node: Node, peer: NodeId) -> Option<(NodeId, Vote)> {
-    if let Answer::Vote(vote) = ask(node, peer).await? { Some((peer, vote)) } else { None }
+    Some((peer, ask(node, peer).await?))
 }
 
 /// Returns the ids of all nodes in ascending order.

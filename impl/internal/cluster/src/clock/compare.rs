@@ -1,13 +1,13 @@
 //! Asks some peers for their time, and passes the answers to the node's [`Timekeeper`].
 
 use super::{
-    REMEDY, accept, ahead, deviation, findings, held_gap, is_checked, keeper, moment, note_release,
-    offset_ms, pending_step, saved, update,
+    REMEDY, accept, ahead, deviation, findings, held_gap, is_checked, keeper, moment, offset_ms,
+    pending_step, saved, update,
 };
-use crate::peer_service::{PeerService, has_few_services};
+use crate::peer_service::PeerService;
 use bytes::Bytes;
 use ringleader_group_state::NodeState;
-use ringleader_node::{CallError, Node};
+use ringleader_node::Node;
 use ringleader_protocols::clock::votes::{Role, Timekeeper, Vote};
 use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_system::task::spawn_until_stopped;
@@ -28,12 +28,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 const OFF_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(5);
-
-pub(super) enum Answer {
-    Vote(Vote),
-    /// The peer runs an earlier release that lacks the clock service.
-    EarlierRelease,
-}
 
 /// Starts to answer the peers' clock requests. Unless `follows_machine` is set, also compares this
 /// node's clock with its peers' until the node stops.
@@ -97,7 +91,6 @@ fn report(is_off: bool) {
 async fn compare(node: &Node<NodeState>, turn: usize) {
     let mut peers = node.peers();
     let is_alone = peers.is_empty();
-    findings(|it| it.earlier_peers.borrow_mut().retain(|peer| peers.contains(peer)));
     peers.retain(|&peer| node.is_reachable(peer));
     if peers.is_empty() {
         let status = node.report(GroupId(0)).map(|it| it.status);
@@ -117,9 +110,8 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
     }
     let (mut comparison, mut votes) = (keeper().compare(), Vec::new());
     while let Some(answer) = asking.join_next().await {
-        let Ok(Some((peer, answer))) = answer else { continue };
-        let vote = if let Answer::Vote(vote) = answer { Some(vote) } else { None };
-        votes.extend(vote.map(|it| (peer, it)));
+        let Ok(Some((peer, vote))) = answer else { continue };
+        votes.push((peer, vote));
         update(|keeper, moment| keeper.hear(&mut comparison, vote, moment));
         note_disagreement(node, &votes);
         debug_assert!(
@@ -156,26 +148,16 @@ pub(super) fn describe(node: &Node<NodeState>, votes: &[(NodeId, Vote)]) -> Stri
     format!("compared with {own}, {}", offsets.join(", "))
 }
 
-pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
+pub(super) async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Vote> {
     let sent = since_boot_ms();
-    let answer =
-        match paced_timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
-            .await
-            .ok()?
-        {
-            Err(CallError::NotSent) if has_few_services(&node, peer) && node.answers(peer) => {
-                note_release(peer, true);
-                return Some(Answer::EarlierRelease);
-            }
-            answer => answer.ok()?,
-        };
-    note_release(peer, false);
+    let call = node.call(peer, PeerService::Clock.into(), Bytes::new());
+    let answer = paced_timeout(ANSWER_MAX, call).await.ok()?.ok()?;
     let message = serde_json::from_slice(&answer).ok()?;
     // Check the round trip again, because the timeout above does not advance while the machine is
     // suspended.
     let received =
         Some(since_boot_ms()).filter(|it| it.abs_diff(sent) <= 2_000 * ANSWER_MAX.as_secs())?;
-    Some(Answer::Vote(Vote::new(&message, sent.midpoint(received))))
+    Some(Vote::new(&message, sent.midpoint(received)))
 }
 
 #[cfg(test)]

@@ -19,7 +19,6 @@ use ringleader_protocols::load::SplitPolicy;
 use ringleader_replica::host::Host;
 use ringleader_system::Random;
 use ringleader_system::task::spawn;
-use ringleader_wire::cluster::FeatureLevel;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -165,7 +164,7 @@ pub(super) async fn run(
         node.with_host(|host| observer.observe_changes(host, scans));
         node.wake_store();
         let is_due = Instant::now() >= next_report || observer.shared.agent.borrow().has_news();
-        if is_due && node.cluster().identity().level >= FeatureLevel::THIRD {
+        if is_due {
             next_report = Instant::now() + interval;
             observer.report().await;
         }
@@ -264,12 +263,7 @@ impl Observer {
         let report = self.shared.agent.borrow_mut().report();
         let request =
             Request::ReportWithRoom { report, known: self.registry.revision(), room: self.room() };
-        let mut answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
-        if let (Some(Response::Unknown), Request::ReportWithRoom { report, known, .. }) =
-            (&answer, request)
-        {
-            answer = self.registry.ask(&Request::Report { report, known }, REPORT_TIMEOUT).await;
-        }
+        let answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
         let mut is_accepted = false;
         if let Some(Response::Reported { is_in_sequence, changes }) = answer {
             self.registry.learn(changes);

@@ -1,4 +1,4 @@
-//! Creates the control group by forking group 0, once the cluster has reached feature level 3.
+//! Creates the control group by forking group 0, once the cluster has its id.
 //!
 //! Normally the planner creates the replicas that a fork has not started. While the control group
 //! has no leader there is no planner, so the members of that group create each other's replicas.
@@ -13,7 +13,6 @@ use ringleader_protocols::control::{Orders, Step, child_peer_list};
 use ringleader_protocols::host::{GroupId, InitialConfig, Member};
 use ringleader_replica::Role;
 use ringleader_system::paced_timeout;
-use ringleader_wire::cluster::FeatureLevel;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -40,8 +39,7 @@ pub(super) async fn run(registry: Registry) {
     let mut first_attempt = None;
     while registry.revision() == 0 {
         sleep(POLL_INTERVAL).await;
-        let identity = node.cluster().identity();
-        if identity.level < FeatureLevel::THIRD || identity.cluster.is_none() {
+        if node.cluster().identity().cluster.is_none() {
             continue;
         }
         if node.report(GroupId::CONTROL).is_some() {

@@ -104,7 +104,7 @@ pub struct Census {
     /// The available groups among the home groups and the control group.
     pub available: BTreeSet<GroupId>,
     pub nodes: BTreeMap<NodeId, NodeCensus>,
-    /// The outlook, or `None` if the leader runs an earlier release. It is sent separately from the
+    /// The outlook, or `None` until a group is counted. It is sent separately from the
     /// other fields.
     #[serde(skip)]
     pub outlook: Option<Outlook>,

@@ -35,13 +35,12 @@ impl Counting {
     /// this node leads. Returns whether the table's counts are estimates, so that a recount will be
     /// due later.
     pub(super) fn review(&self, group: GroupId, state: &NodeState, holding: &RangeReport) -> bool {
-        let (table, now, level) =
-            (TableId(holding.extent.table), unix_ms(), self.node.cluster().identity().level);
+        let (table, now) = (TableId(holding.extent.table), unix_ms());
         if holding.extent.index.is_none()
             && is_checked()
             && let Some(operation) =
                 state.tables().counting_advice(table, self.exact_items_max, holding.writes, now)
-            && let Ok(entry) = codec::encode_command(Command::new(operation, now), level)
+            && let Ok(entry) = codec::encode_command(Command::new(operation, now))
             && self.proposing.borrow_mut().insert(group)
         {
             let (node, proposing) = (self.node.clone(), Rc::clone(&self.proposing));

@@ -4,7 +4,6 @@
 use super::messages::{Request, Response};
 use super::{ASK_TIMEOUT, Registry};
 use ringleader_protocols::history::{Era, History, Mark};
-use ringleader_wire::cluster::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
 pub(super) const HISTORY: &str = "cluster/history";
@@ -72,12 +71,6 @@ impl Registry {
         Era::of(self.revision())
     }
 
-    /// Returns whether the feature level guarantees that every node detects rollbacks, and can
-    /// compare and repair data.
-    pub fn has_history(&self) -> bool {
-        self.node().cluster().identity().level >= FeatureLevel::SIXTH
-    }
-
     pub fn checked(&self) -> Checked {
         self.value(CHECKED).and_then(|it| serde_json::from_slice(&it.1).ok()).unwrap_or_default()
     }
@@ -97,7 +90,7 @@ impl Registry {
     /// Returns whether the cluster has been rolled back and its indexes and regions have not been
     /// rebuilt yet.
     pub fn is_rebuilding(&self) -> bool {
-        self.has_history() && self.checked().covers.0 < self.era()
+        self.checked().covers.0 < self.era()
     }
 
     /// Asks the control plane to check `mark`, another cluster's record of this cluster's history,
@@ -113,8 +106,7 @@ impl Registry {
     /// Asks the control plane to end an era in which a rollback was detected. Returns whether a
     /// later era has begun.
     pub async fn end_era(&self, era: Era) -> bool {
-        self.has_history()
-            && matches!(self.ask(&Request::EndEra(era), ASK_TIMEOUT).await, Some(Response::Done))
+        matches!(self.ask(&Request::EndEra(era), ASK_TIMEOUT).await, Some(Response::Done))
             && self.refresh().await
     }
 }

@@ -24,7 +24,6 @@ use ringleader_replica::host::Host;
 use ringleader_replica::{ReplicatedState as _, Role};
 use ringleader_system::{Limit, Random, limit};
 use ringleader_table::request::Read;
-use ringleader_wire::cluster::FeatureLevel;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -163,7 +162,7 @@ impl PlannerState {
     /// The check uses a strong read instead of a barrier. A read adds no log entry, so polling
     /// routers do not make the log grow.
     async fn is_confirmed(&self) -> bool {
-        let Ok(read) = codec::encode_read(&Read::Applied, FeatureLevel::THIRD) else {
+        let Ok(read) = codec::encode_read(&Read::Applied) else {
             return false;
         };
         matches!(self.node.read(GroupId::CONTROL, &[], read).await, Outcome::Done(_))

@@ -54,20 +54,16 @@ pub enum Request {
     Partitions {
         from: GroupId,
     },
-    /// Asks for a census of all groups. A leader of an earlier release answers
-    /// [`Response::Unknown`].
+    /// Asks for a census of all groups.
     Census(Evidence),
-    /// Another request, together with the history mark of the sender's cache. This and the
-    /// following requests need feature level 6.
+    /// Another request, together with the history mark of the sender's cache.
     Marked(Mark, Box<Request>),
     /// Asks the leader to check the given mark for evidence of a rollback, and to return a mark of
     /// the current state.
     Vouch(Option<Mark>),
     /// Reports that a rollback was detected in this era.
     EndEra(Era),
-    /// A report that includes the node's free space. A leader of an earlier release answers
-    /// [`Response::Unknown`] to this and the following requests. The sender then falls back to the
-    /// older request.
+    /// A report that includes the node's free space.
     ReportWithRoom {
         report: NodeReport,
         known: u64,

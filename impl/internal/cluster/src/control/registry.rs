@@ -330,11 +330,8 @@ impl Registry {
     /// Encodes a request. If the response will be merged into the cache, attaches the cache's
     /// history mark, so that the leader can detect a rollback.
     fn marked(&self, request: &Request) -> Bytes {
-        let mark = self
-            .recorded()
-            .history
-            .mark(self.revision())
-            .filter(|_| request.updates_cache() && self.has_history());
+        let mark =
+            self.recorded().history.mark(self.revision()).filter(|_| request.updates_cache());
         mark.map_or_else(
             || encode(request),
             |mark| encode(&Request::Marked(mark, Box::new(request.clone()))),

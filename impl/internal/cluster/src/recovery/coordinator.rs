@@ -13,7 +13,7 @@ use super::messages::{
     Attempt, Order, Progress, Replica, Request, Response, Stage, ask, not_understood,
 };
 use super::plan::{Plan, lost_home, name_of};
-use super::survey::{Group, Survey, outdated_peers};
+use super::survey::{Group, Survey};
 use crate::clock::unix_ms;
 use crate::control::messages::encode;
 use ringleader_core::ids::Term;
@@ -30,7 +30,6 @@ use ringleader_system::task::concurrently;
 use ringleader_table::partition::{Operation, SchemaChange};
 use ringleader_table::restore::{Part, Restore};
 use ringleader_wire::Command;
-use ringleader_wire::cluster::{FeatureLevel, Identity};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -242,8 +241,7 @@ impl Coordinator<'_> {
             let missed = survey.groups[&id].missed_peer_lists().into_iter();
             missed.map(move |(node, peers)| (node, Request::Peers(id, peers)))
         });
-        // Only warn about a failure. A node of an earlier release does not know the request, and
-        // its group may elect a leader anyway.
+        // Only warn about a failure. The group may elect a leader anyway.
         if let Err(reason) = self.take(steps.collect()).await {
             tracing::warn!(reason, "a replica has not taken its group's latest peer list");
         }
@@ -310,12 +308,9 @@ impl Coordinator<'_> {
 
     async fn repair(
         &mut self,
-        found @ (survey, leaders, _): Found<'_>,
+        found @ (survey, ..): Found<'_>,
         steps: BTreeMap<GroupId, Step>,
     ) -> Result<(), Unfinished> {
-        if steps.values().any(|it| matches!(it, Step::SetAside(_) | Step::Rescue(..))) {
-            self.raise_level(leaders).await?;
-        }
         let mut requests = Vec::new();
         for (id, step) in steps {
             requests.push(self.request(found, id, step)?);
@@ -400,23 +395,6 @@ impl Coordinator<'_> {
             Step::RecordCreations => Restore::RecordCreations,
         };
         write(restore::entry(&change, unix_ms()).map_err(|it| it.to_string()))
-    }
-
-    /// Raises the feature level for a step that needs level 8. The cluster cannot raise it by
-    /// itself while nodes are lost.
-    async fn raise_level(&self, leaders: &Leaders<'_>) -> Result<(), Unfinished> {
-        let Identity { cluster, level, .. } = self.node.cluster().identity();
-        if level >= FeatureLevel::EIGHTH {
-            return Ok(());
-        }
-        if let Some(outdated) = outdated_peers(self.node).next() {
-            return Err(Unfinished::Fails(format!(
-                "node {outdated} runs a release that would lose surviving data; upgrade it, and run the command again"
-            )));
-        }
-        let (home, entry) =
-            (GroupId(0), cluster::raise(Identity::new(cluster, FeatureLevel::EIGHTH)));
-        Ok(self.take(vec![(leaders[&home].raft.member.node, Request::Write(home, entry))]).await?)
     }
 
     /// Returns the initial configuration of a child group. If the child already exists, the

@@ -3,8 +3,7 @@
 
 use super::Node;
 use crate::control::messages::{decode, encode};
-use crate::peer_service::{PeerService, has_few_services};
-use ringleader_node::CallError;
+use crate::peer_service::PeerService;
 use ringleader_protocols::control::{Overview, Record};
 use ringleader_protocols::history::Creations;
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
@@ -70,12 +69,11 @@ pub(super) enum Request {
     Recreate(GroupId, u64),
     /// Commits an entry in a group that the node leads.
     Write(GroupId, Command),
-    /// Asks for the node's `RangeReports`. Earlier releases do not know this request.
+    /// Asks for the node's `RangeReports`.
     Holdings,
-    /// Gives a replica a later peer list of its group. Earlier releases do not know this request.
+    /// Gives a replica a later peer list of its group.
     Peers(GroupId, PeerList),
-    /// Asks for the table creations that the node's home group replicas have applied. This request
-    /// needs feature level 8.
+    /// Asks for the table creations that the node's home group replicas have applied.
     Creations,
 }
 
@@ -110,8 +108,7 @@ pub(super) struct Replica {
     pub(super) is_settled_leader: bool,
     pub(super) last_child: Option<GroupId>,
     pub(super) parts: Vec<Part>,
-    /// The table creations that the replica has applied. They arrive in a separate response, which
-    /// earlier releases do not send.
+    /// The table creations that the replica has applied. They arrive in a separate response.
     #[serde(skip)]
     pub(super) creations: Creations,
 }
@@ -132,9 +129,6 @@ pub(super) struct RangeReports {
 pub(super) async fn ask(node: &Node, to: NodeId, request: &Request) -> Result<Response, String> {
     match node.call(to, PeerService::Recovery.into(), encode(request)).await {
         Ok(answer) => decode(&answer).unwrap_or_else(|| Err(not_understood(to))),
-        Err(CallError::NotSent) if has_few_services(node, to) && node.answers(to) => {
-            Err(format!("node {to} runs a release without `recover`; upgrade it first"))
-        }
         Err(_) => Err(format!("node {to} does not answer; start it, or name it as lost")),
     }
 }

@@ -46,8 +46,8 @@ pub struct Plan {
     /// Whether the cluster has other regions, which may hold lost writes of global tables.
     #[serde(default)]
     pub has_regions: bool,
-    /// Whether the cluster rebuilds its indexes and global tables automatically, which needs
-    /// feature level 6.
+    /// Whether the cluster rebuilds its indexes and global tables automatically. It always
+    /// does, and the command line of the previous release reads this field.
     #[serde(default)]
     pub rebuilds_itself: bool,
     /// The partitions that the control plane lists but that have no survivor and own no keys.
@@ -82,7 +82,7 @@ impl Plan {
                 .collect(),
             has_archive: holdings().any(|it| it.1.has_archive),
             has_regions: holdings().any(|it| it.1.has_regions),
-            rebuilds_itself: survey.has_history,
+            rebuilds_itself: true,
             ..Self::default()
         };
         let (mut best, mut affected) = (Chosen::new(), BTreeSet::new());

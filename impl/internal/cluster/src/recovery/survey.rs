@@ -10,7 +10,6 @@ use ringleader_protocols::recovery::{
     Survivor, Verdict, decide, force, newest_peers, strangers, usable,
 };
 use ringleader_system::task::concurrently;
-use ringleader_wire::cluster::FeatureLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -87,8 +86,6 @@ pub(super) struct Survey {
     pub(super) groups: BTreeMap<GroupId, Group>,
     /// Whether some replica is about to start.
     pub(super) is_changing: bool,
-    /// Whether the cluster is at feature level 6.
-    pub(super) has_history: bool,
     /// The `RangeReports` of each node. Only the first survey asks for them.
     pub(super) holdings: BTreeMap<NodeId, RangeReports>,
 }
@@ -116,12 +113,10 @@ impl Survey {
         if node.is_client() {
             return Err("this is a router; ask a surviving node".to_owned());
         }
-        let identity = node.cluster().identity();
-        if identity.cluster.is_none() || identity.level < FeatureLevel::THIRD {
-            return Err("the cluster has never run at feature level 3".to_owned());
+        if node.cluster().identity().cluster.is_none() {
+            return Err("the cluster has no id yet".to_owned());
         }
         let mut survey = Self { lost: lost.clone(), ..Self::default() };
-        survey.has_history = identity.level >= FeatureLevel::SIXTH;
         let mut next = vec![node.id()];
         while !next.is_empty() {
             survey.add(node, next).await?;
@@ -247,11 +242,6 @@ impl Survey {
     }
 }
 
-/// Returns the connected nodes and routers whose release does not support feature level 8.
-pub(super) fn outdated_peers(node: &Node) -> impl Iterator<Item = NodeId> {
-    node.supported_levels().into_iter().filter(|it| it.1 < FeatureLevel::EIGHTH).map(|it| it.0)
-}
-
 /// Asks one node for what it knows about the cluster, for its replicas, and whether its set of
 /// replicas is changing.
 async fn ask_node(
@@ -273,10 +263,8 @@ async fn ask_node(
     }
     // Ask for the creations before the replicas. In the other order, a table created between the
     // two requests would appear to be deleted.
-    let mut creations = match ask(&node, other, &Request::Creations).await {
-        Ok(Response::Creations(creations)) => creations,
-        _ if outdated_peers(&node).any(|it| it == other) => BTreeMap::new(),
-        answer => return Err(answer.err().unwrap_or_else(|| not_understood(other))),
+    let Response::Creations(mut creations) = ask(&node, other, &Request::Creations).await? else {
+        return Err(not_understood(other));
     };
     let (mut all, mut from, mut is_any_changing) = (Vec::new(), Some(GroupId(0)), false);
     while let Some(first) = from {

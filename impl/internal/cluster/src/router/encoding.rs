@@ -2,23 +2,21 @@
 
 use crate::clock::{held_gap_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_group_state::codec::{self, EncodeError, NoResult};
+use ringleader_group_state::codec::{self, NoResult};
 use ringleader_item::TableName;
 use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
-use ringleader_node::{Cluster, RefusedBecause};
+use ringleader_node::RefusedBecause;
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_protocols::session_token::Position;
 use ringleader_table::request::{self, Answer, Found, Operation, Read, Session};
 use ringleader_wire::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use serde::Serialize;
 use std::time::Duration;
 
-/// The current parameters for encoding commands and reads, such as the feature level and the time.
+/// The current parameters for encoding commands, such as the time.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoder {
-    level: FeatureLevel,
     era: Era,
     now_unix_ms: u64,
     held_gap_ms: u64,
@@ -27,9 +25,8 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    pub(crate) fn new(cluster: &Cluster, era: Era, index_lag: Duration) -> Self {
+    pub(crate) fn new(era: Era, index_lag: Duration) -> Self {
         Self {
-            level: cluster.identity().level,
             era,
             now_unix_ms: unix_ms(),
             held_gap_ms: held_gap_ms(),
@@ -38,22 +35,13 @@ impl Encoder {
         }
     }
 
-    pub(crate) fn has_version_2(self) -> bool {
-        self.level >= FeatureLevel::SECOND
-    }
-
-    pub(crate) fn has_version_3(self) -> bool {
-        self.level >= FeatureLevel::THIRD
-    }
-
     pub(crate) fn now_unix_ms(self) -> u64 {
         self.now_unix_ms
     }
 
-    /// Returns an encoder that attaches this session to its commands, if the cluster's feature
-    /// level supports sessions.
+    /// Returns an encoder that attaches this session to its commands.
     pub(crate) fn with_session(self, session: Session) -> Self {
-        Self { session: self.has_version_3().then_some(session), ..self }
+        Self { session: Some(session), ..self }
     }
 
     pub fn index_lag_ms(self) -> u32 {
@@ -69,16 +57,15 @@ impl Encoder {
         Self { now_unix_ms, ..self }
     }
 
-    /// Encodes an operation as a log entry, in the version that the cluster's feature level allows.
+    /// Encodes an operation as a log entry.
     pub fn command(self, mut operation: Operation) -> Result<Command, ApiError> {
         if let Operation::CreateTable(table) = &mut operation {
-            table.1.generation =
-                (self.level >= FeatureLevel::EIGHTH).then_some(Generation::new(self.era, 0));
+            table.1.generation = Some(Generation::new(self.era, 0));
         }
         let mut command = request::Command::new(operation, self.now_unix_ms);
         (command.index_lag_ms, command.session) = (self.index_lag_ms, self.session);
         command.held_gap_ms = self.held_gap_ms;
-        codec::encode_command(command, self.level).map_err(not_encodable)
+        codec::encode_command(command).map_err(too_long)
     }
 
     /// Encodes an operation, and verifies that the entry can be decoded within a bounded effort. A
@@ -90,23 +77,16 @@ impl Encoder {
         allowance::within(EXPRESSION_STRUCTURE_MAX / 10 * 11, || self::operation(&entry))??;
         Ok(entry)
     }
+}
 
-    pub fn read(self, read: &Read) -> Result<Command, ApiError> {
-        codec::encode_read(read, self.level).map_err(not_encodable)
+/// Encodes a read as a query, which also asks for the replica's position in each of `tables`.
+pub fn query(read: &Read, tables: &[TableName]) -> Result<Command, ApiError> {
+    if tables.is_empty() {
+        codec::encode_read(read)
+    } else {
+        codec::encode_positioned_read(read, tables)
     }
-
-    /// Encodes a read that also asks for the replica's position in each of `tables`. Below feature
-    /// level 3, encodes a plain read.
-    pub(super) fn positioned_read(
-        self,
-        read: &Read,
-        tables: &[TableName],
-    ) -> Result<Command, ApiError> {
-        if tables.is_empty() || !self.has_version_3() {
-            return self.read(read);
-        }
-        codec::encode_positioned_read(read, tables).map_err(not_encodable)
-    }
+    .map_err(too_long)
 }
 
 /// Decodes the operation in a log entry.
@@ -114,32 +94,6 @@ pub(crate) fn operation(entry: &Command) -> Result<Operation, ApiError> {
     codec::decode_command(entry.as_bytes()).map(|it| it.operation).map_err(|error| {
         ApiError::new(ErrorKind::Validation, format!("The request cannot be replicated: {error}"))
     })
-}
-
-fn not_encodable(error: EncodeError) -> ApiError {
-    match error {
-        EncodeError::TooLong(error) => too_long(error),
-        EncodeError::NeedsLevel(FeatureLevel::SECOND) => needs_upgrade(),
-        EncodeError::NeedsLevel(level) => needs_level(level),
-        _ => needs_level(FeatureLevel::SUPPORTED),
-    }
-}
-
-fn needs_upgrade() -> ApiError {
-    ApiError::new(
-        ErrorKind::Validation,
-        "WarmThroughput, OnDemandThroughput and index keys of several attributes need feature level 2. \
-         The cluster reaches it once every node runs this release.",
-    )
-}
-
-fn needs_level(level: FeatureLevel) -> ApiError {
-    ApiError::new(
-        ErrorKind::Validation,
-        format!(
-            "The request needs feature level {level}. The cluster reaches it once every node runs this release."
-        ),
-    )
 }
 
 fn too_long(error: impl std::fmt::Display) -> ApiError {
@@ -191,52 +145,13 @@ pub fn not_understood() -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_item::{
-        AttributeValue, Item, PackedItem, Put, TableChange, TableName, UpdateTable,
-    };
+    use ringleader_item::{AttributeValue, Item, PackedItem, Put, TableName};
 
-    const LEVEL_1: Encoder = Encoder {
-        level: FeatureLevel::FIRST,
-        era: Era(0),
-        now_unix_ms: 0,
-        held_gap_ms: 0,
-        index_lag_ms: 0,
-        session: None,
-    };
-    const LEVEL_2: Encoder = Encoder { level: FeatureLevel::SECOND, ..LEVEL_1 };
-    const LEVEL_3: Encoder = Encoder { level: FeatureLevel::THIRD, ..LEVEL_1 };
+    const ENCODER: Encoder =
+        Encoder { era: Era(0), now_unix_ms: 0, held_gap_ms: 0, index_lag_ms: 0, session: None };
 
     fn songs() -> TableName {
         TableName::new("songs").unwrap()
-    }
-
-    #[test]
-    fn a_cluster_at_level_1_gets_only_what_the_first_release_knows() {
-        let update = UpdateTable {
-            table: songs(),
-            billing: None,
-            keeps_mode: false,
-            class: None,
-            deletion_protection: Some(true),
-            indexes: Vec::new(),
-        };
-        let mut change = TableChange::from(update.clone());
-        let entry = |encoder: Encoder, change: &TableChange| {
-            encoder.checked_command(Operation::UpdateTable(Box::new(change.clone())))
-        };
-        let old = bytes(&ringleader_table::wire::v1::Command::UpdateTable(update)).unwrap();
-        assert_eq!(entry(LEVEL_1, &change).unwrap().as_bytes(), old);
-        change.capacity.warm.read = Some(20_000);
-        assert_eq!(entry(LEVEL_1, &change).unwrap_err(), needs_upgrade());
-        assert_eq!(
-            entry(LEVEL_2, &change).unwrap().as_bytes()[0],
-            ringleader_group_state::codec::VERSION_2_TAG
-        );
-        let described = LEVEL_1.read(&Read::Table(songs())).unwrap();
-        assert_eq!(
-            described.as_bytes(),
-            bytes(&ringleader_table::wire::v1::Read::Table(songs())).unwrap()
-        );
     }
 
     #[test]
@@ -245,7 +160,7 @@ mod tests {
         let entry = |maps| {
             let key = Item::from([("id", AttributeValue::L(vec![map.clone(); maps]))]);
             let delete = ringleader_item::Delete::new(songs(), key);
-            LEVEL_2.checked_command(Operation::Delete(delete)).map(drop)
+            ENCODER.checked_command(Operation::Delete(delete)).map(drop)
         };
         assert_eq!(entry(80_000), Ok(()));
         assert!(entry(120_000).unwrap_err().message().starts_with("The request is too large"));
@@ -256,9 +171,7 @@ mod tests {
         let too_deep =
             (0..40).fold(AttributeValue::Null, |inner, _| AttributeValue::L(vec![inner]));
         let put = Put::new(songs(), PackedItem::pack(&Item::from([("id", too_deep)])));
-        for encoder in [LEVEL_1, LEVEL_2, LEVEL_3] {
-            let error = encoder.checked_command(Operation::Put(put.clone())).unwrap_err();
-            assert_eq!(error.kind(), ErrorKind::Validation);
-        }
+        let error = ENCODER.checked_command(Operation::Put(put)).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Validation);
     }
 }

@@ -231,26 +231,16 @@ impl Router {
         {
             return Ok(found);
         }
-        let mut query = self.encoder().positioned_read(read, tables)?;
+        let query = encoding::query(read, tables)?;
         let mut attempts = (Attempts::new(Request::Read), Stopwatch::default());
-        let mut has_positions = !tables.is_empty();
         loop {
             let (handle, sent) = (link.handle(), query.clone());
             let outcome =
                 if is_strong { handle.read(sent).await } else { handle.read_eventual(sent).await };
             let miss = match outcome {
                 Outcome::Done(bytes) => {
-                    let found =
-                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await;
-                    // A replica of an earlier release does not understand the request for
-                    // positions. Retry without it.
-                    if has_positions
-                        && found.as_ref().is_err_and(|it| *it == encoding::not_understood())
-                    {
-                        (query, has_positions) = (self.encoder().read(read)?, false);
-                        continue;
-                    }
-                    let (found, mut positions) = found?;
+                    let (found, mut positions) =
+                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await?;
                     positions.resize(tables.len(), None);
                     return Ok((found, positions));
                 }
@@ -272,7 +262,7 @@ impl Router {
     async fn catch_up(&self, link: &Link, read: &Read) -> Option<Found> {
         let is_definition = matches!(read, Read::Table(_));
         let lags_on_purpose = !self.0.index_lag.is_zero() && !is_definition;
-        if lags_on_purpose || !self.encoder().has_version_2() {
+        if lags_on_purpose {
             return None;
         }
         let applied = || link.reader.read_eventual(|state| state.tables().applied().0);

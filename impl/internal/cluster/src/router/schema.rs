@@ -4,7 +4,6 @@
 //! one that was deleted. It is good enough to route a request. To refuse a request, or to let a
 //! part of it through, the router must use a schema that it has read for that request.
 
-use super::encoding::not_understood;
 use super::{Consistency, Key, Router, Target};
 use ringleader_api::ApiError;
 use ringleader_item::{Refusal, TableName};
@@ -12,7 +11,6 @@ use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_system::paced_timeout;
 use ringleader_table::partition::{Redirect, Schema};
-use ringleader_table::request::{Found, Read};
 use std::time::Duration;
 
 /// How long a partition has to answer before the home group is asked.
@@ -85,14 +83,6 @@ impl Router {
         table: &TableName,
         consistency: Consistency,
     ) -> Result<Option<Schema>, ApiError> {
-        if !self.encoder().has_version_3() {
-            // Below feature level 3, no table has partitions.
-            let found = self.read_in(group, &Read::Table(table.clone()), consistency).await?;
-            let Some(Found::Table(it)) = found else {
-                return Err(not_understood());
-            };
-            return Ok(Some(Schema::new(it.report.description, it.options)));
-        }
         let described = self.describe(group, (table.clone(), None), consistency).await?;
         let Some((schema, info)) = described.filter(|(_, info)| !info.is_deleted) else {
             return Ok(None);

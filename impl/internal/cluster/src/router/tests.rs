@@ -183,7 +183,7 @@ impl Script {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         LocalSet::new().block_on(&runtime, async {
-            let cluster = Cluster::new(Identity::new(None, FeatureLevel::THIRD), None);
+            let cluster = Cluster::new(Identity::new(None, FeatureLevel::SUPPORTED), None);
             let router = Router::new(Node::client(Vec::new(), cluster, None), 1, Duration::ZERO);
             router.0.sequence.set(SEQUENCE_BASE);
             let replies = RefCell::new(replies.iter().copied().collect());
@@ -408,7 +408,7 @@ fn routers_that_displace_each_others_sessions_write_once() {
 #[tokio::test(start_paused = true)]
 async fn a_map_that_no_redirect_corrects_is_forgotten() {
     let test = async {
-        let cluster = Cluster::new(Identity::new(None, FeatureLevel::THIRD), None);
+        let cluster = Cluster::new(Identity::new(None, FeatureLevel::SUPPORTED), None);
         let router = Router::new(Node::client(Vec::new(), cluster, None), 1, Duration::ZERO);
         let (table, item) = (table(), item(0));
         let target = Target::new(&table, Key::Item(&item));

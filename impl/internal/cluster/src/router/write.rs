@@ -1,7 +1,7 @@
 //! Sends commands to groups, so that each takes effect at most once.
 //!
-//! The rules are in [`ringleader_protocols::resend`]. From feature level 3 on, a command carries a
-//! session, unless it writes a single item in a group that this node leads.
+//! The rules are in [`ringleader_protocols::resend`]. A command carries a session, unless it writes
+//! a single item in a group that this node leads.
 //!
 //! After an unknown outcome, the router resends the same bytes to the same group until that group
 //! answers. It chooses another group only after a definite redirect. A command therefore takes

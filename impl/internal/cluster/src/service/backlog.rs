@@ -19,9 +19,4 @@ impl Service {
         let free_bytes = if node.shares_a_full_disk() { 0 } else { spare_bytes };
         (free_bytes / 2).max(ROOM_BYTES_MIN)
     }
-
-    /// Returns whether every node understands the commands of feature level 7.
-    pub fn has_level_7(&self) -> bool {
-        self.node.cluster().identity().level >= ringleader_wire::cluster::FeatureLevel::SEVENTH
-    }
 }

@@ -72,7 +72,7 @@ async fn step(router: &Router, group: GroupId, turn: &BackfillTurn) -> Result<bo
     }
     let lag_ms = u64::from(encoder.index_lag_ms());
     let until_unix_ms = if lag_ms == 0 { u64::MAX } else { now_unix_ms.saturating_sub(lag_ms) };
-    let read = encoder.read(&request::Read::Changes(Read::Work { until_unix_ms }))?;
+    let read = encoding::query(&request::Read::Changes(Read::Work { until_unix_ms }), &[])?;
     let Outcome::Done(found) = node.read_eventual(group, &[], read).await else { return Ok(false) };
     let length = found.len();
     let found = workers::run(length, move || encoding::found(&found)).await?;

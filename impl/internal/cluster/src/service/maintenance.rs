@@ -7,8 +7,8 @@
 //! groups stay asleep.
 
 use super::changes;
-use super::retimestamping::{may_retimestamp, next_retimestamping, retimestamp};
-use crate::clock::{expiry_ms, unix_ms};
+use super::retimestamping::{next_retimestamping, retimestamp};
+use crate::clock::{self, expiry_ms, unix_ms};
 use crate::router::Router;
 use crate::router::encoding;
 use ringleader_group_state::{NodeState, WorkSchedule};
@@ -68,7 +68,7 @@ pub async fn run(
     let (recovering, retimestamping) = (Busy::default(), Busy::default());
     // Wait for a checked clock, because the time decides what has expired.
     while router.await_clock().await.is_err() {}
-    let (mut previous_ms, mut could_retimestamp) = (0_u64, may_retimestamp(&node));
+    let (mut previous_ms, mut could_retimestamp) = (0_u64, clock::is_settled());
     let mut searched = Instant::now();
     loop {
         // Check again on every tick, because the clocks can start to disagree at any time.
@@ -78,7 +78,7 @@ pub async fn run(
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
         previous_ms = now_ms;
         let is_set_back = now_ms + AHEAD_MAX_MS < until_ms;
-        if std::mem::replace(&mut could_retimestamp, may_retimestamp(&node)) != could_retimestamp
+        if std::mem::replace(&mut could_retimestamp, clock::is_settled()) != could_retimestamp
             || is_set_back
         {
             node.groups().into_iter().for_each(|group| schedule.note(group, 0));
@@ -194,7 +194,8 @@ async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> 
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = expiry_ms().min(encoder.now_unix_ms()).saturating_sub(ttl_delay_ms);
     let read = Read::Maintenance { now_unix_ms };
-    let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
+    let Outcome::Done(found) =
+        node.read_eventual(group, &[], encoding::query(&read, &[]).ok()?).await
     else {
         return None;
     };

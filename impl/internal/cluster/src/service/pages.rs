@@ -62,11 +62,6 @@ impl Service {
 pub(super) async fn scan(router: &Router, scan: Scan) -> Result<Paged, ApiError> {
     let consistency = consistency(scan.consistent_read, scan.index.is_some());
     let (table, index) = (&scan.table, scan.index.as_ref());
-    if !router.encoder().has_version_3() {
-        let target = Target { table, index, key: Key::Scan(&scan) };
-        let read = Read::Scan(scan.clone());
-        return paged(router.read_at(&target, &read, consistency).await?);
-    }
     let (mut whole, mut retries) = (Page::default(), Retries::default());
     let (mut key, mut from, mut progress) = (Key::Scan(&scan), Token(0), PageProgress::default());
     loop {

@@ -4,16 +4,9 @@
 use crate::clock;
 use crate::router::{Router, encoding};
 use ringleader_group_state::NodeState;
-use ringleader_node::{Node, Outcome};
+use ringleader_node::Outcome;
 use ringleader_protocols::host::GroupId;
 use ringleader_table::{check, request};
-use ringleader_wire::cluster::FeatureLevel;
-
-/// Returns whether this node may re-timestamp data. It must be sure enough of the time to call a
-/// stored timestamp wrong, and the cluster's feature level must support the command.
-pub fn may_retimestamp(node: &Node<NodeState>) -> bool {
-    clock::is_settled() && node.cluster().identity().level >= FeatureLevel::SIXTH
-}
 
 /// Returns the first command that re-timestamps a group's data, if the group holds a timestamp in
 /// the future.
@@ -22,7 +15,8 @@ pub(super) fn next_retimestamping(router: &Router, group: GroupId) -> Option<che
     let look = |state: &NodeState| {
         state.tables().next_retimestamping(encoder.now_unix_ms(), encoder.index_lag_ms())
     };
-    if !may_retimestamp(node) {
+    // Only a node that is sure of the time may call a stored timestamp wrong.
+    if !clock::is_settled() {
         return None;
     }
     node.reader(group).read_eventual(look)?

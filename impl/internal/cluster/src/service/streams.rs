@@ -118,9 +118,6 @@ impl Service {
         from: Option<(TableName, u64)>,
         limit: usize,
     ) -> Result<Vec<StreamDetails>, ApiError> {
-        if !self.router.encoder().has_version_3() {
-            return Ok(Vec::new());
-        }
         let read = request::Read::Changes(Read::Streams {
             from,
             limit: limit.try_into().unwrap_or(u32::MAX),
@@ -234,16 +231,14 @@ impl Service {
         Ok(encode_iterator(&self.issue(&stream, id, position)))
     }
 
-    /// Creates an iterator. It includes the stream's ARN only if no peer runs an earlier release,
-    /// because any node may get the next request and an earlier release refuses such an iterator.
+    /// Creates an iterator, which includes the stream's ARN.
     fn issue(
         &self,
         stream: &StreamDetails,
         shard: ShardId,
         position: Option<u64>,
     ) -> ShardIterator {
-        let iterator = ShardIterator::new(stream, shard, position, unix_ms());
-        if clock::has_peer_of_earlier_release() { iterator } else { iterator.with_arn(&self.place) }
+        ShardIterator::new(stream, shard, position, unix_ms()).with_arn(&self.place)
     }
 
     /// Returns the position of the first record in `range` that is not older than `unix_ms`, or the

@@ -206,7 +206,7 @@ impl Service {
             (self.router.home(name), matches!(operation, Operation::CreateTable(_)));
         let answer =
             self.router.write_in(home, operation).await?.ok_or_else(ApiError::outcome_unknown)?;
-        if !is_new && self.router.encoder().has_version_3() {
+        if !is_new {
             let _ = paced_timeout(PARTITIONS_MAX, self.router.propagate_schemas(home, Some(name)))
                 .await;
         }
@@ -222,9 +222,6 @@ impl Service {
     /// Replaces the home group's counts with the sums over the partitions that answer. Counts are
     /// advisory, and an unreachable partition must not make the table's definition unavailable.
     async fn count_partitions(&self, report: &mut TableReport) {
-        if !self.router.encoder().has_version_3() {
-            return;
-        }
         let TableReport { description, extent, indexes } = report;
         let name = &description.definition.name;
         let add = |sum: (u64, u64), (items, bytes): (u64, u64)| (sum.0 + items, sum.1 + bytes);

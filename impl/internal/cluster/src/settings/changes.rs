@@ -163,13 +163,6 @@ impl ClusterSettings {
             reports.values().map(|it| it.kv_timeout_ms).max().ok_or(PutError::Unavailable)?;
         let config = next.apply(&Config { kv_timeout_ms, ..self.config.clone() });
         config.and_then(|it| it.check()).map_err(ChangeError::Refused)?;
-        if next.copies() != recorded.copies()
-            && let Some((node, _)) = reports.iter().find(|(_, it)| !it.follows_copies)
-        {
-            return Err(ChangeError::Refused(format!(
-                "copies: node {node} runs an earlier release, which would not apply the change; finish the upgrade first"
-            )));
-        }
         if next.requires_signatures()
             && !recorded.requires_signatures()
             && let Some(node) =

@@ -6,7 +6,6 @@ use crate::control::Registry;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_config::agreed::Agreed;
 use ringleader_protocols::host::NodeId;
-use ringleader_wire::cluster::FeatureLevel;
 use tokio::time::{Instant, sleep};
 
 /// Returns whether the cluster has recorded the guarantee that all nodes are encrypted.
@@ -50,11 +49,7 @@ impl ClusterSettings {
                 "node {node} does not answer; start it, or drain it if it is gone"
             ));
         }
-        // Require feature level 5, from which on a node of a release without encryption cannot
-        // join.
-        if self.registry.node().cluster().identity().level < FeatureLevel::FIFTH
-            || recorded.generation < self.agreed.borrow().generation.max(1)
-        {
+        if recorded.generation < self.agreed.borrow().generation.max(1) {
             return Err(super::ChangeError::Unrecorded.to_string());
         }
         let next = Agreed { generation: recorded.generation + 1, encryption: true, ..recorded };

@@ -32,7 +32,7 @@ pub(super) struct Marker {
     /// The cluster id in hexadecimal, once it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<String>,
-    /// The feature level, if it is above 1. The first release refuses a file with this key.
+    /// The feature level. A release refuses a directory whose level it does not support.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     feature_level: Option<FeatureLevel>,
 }
@@ -72,17 +72,28 @@ impl Marker {
     pub(super) fn identity(&self) -> Result<Identity, String> {
         let cluster = self.cluster.as_deref().map(str::parse).transpose();
         let cluster = cluster.map_err(|error| format!("cluster: {error}"))?;
-        Ok(Identity::new(cluster, self.feature_level.unwrap_or(FeatureLevel::FIRST)))
+        Ok(Identity::new(cluster, self.level()))
     }
 
-    pub(super) fn with_current_format(self) -> Self {
-        Self { format: Some(FORMAT_VERSION), ..self }
+    /// Returns the level at which the node runs, which is at least the oldest of this release.
+    fn level(&self) -> FeatureLevel {
+        self.feature_level.unwrap_or(FeatureLevel::OLDEST).max(FeatureLevel::OLDEST)
+    }
+
+    /// Returns the marker with this release's format and at least its oldest level, or `None` if it
+    /// has both already.
+    pub(super) fn upgraded(self) -> Option<Self> {
+        let feature_level = Some(self.level());
+        (self.format.is_none() || self.feature_level != feature_level).then_some(Self {
+            format: Some(FORMAT_VERSION),
+            feature_level,
+            ..self
+        })
     }
 
     pub(super) fn with_identity(self, identity: Identity) -> Self {
         let cluster = identity.cluster.map(|it| it.to_string());
-        let feature_level = Some(identity.level).filter(|&it| it > FeatureLevel::FIRST);
-        Self { cluster, feature_level, ..self }
+        Self { cluster, feature_level: Some(identity.level), ..self }
     }
 }
 

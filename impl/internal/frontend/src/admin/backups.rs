@@ -101,7 +101,7 @@ impl Server {
                 let body =
                     json!({ "TableName": query.name("table")?, "BackupName": query.name("name")? });
                 let answer = backups.answer("CreateBackup", body.to_string().as_bytes()).await;
-                let answer = document(&answer.transpose()?.unwrap_or_default())?;
+                let answer = document(&answer?)?;
                 let arn = answer["BackupDetails"]["BackupArn"].as_str().unwrap_or_default();
                 let id = arn.rsplit('/').next().unwrap_or_default().to_owned();
                 Ok(reply::body(&BackupStarted {

@@ -29,8 +29,7 @@ pub(super) async fn answer(registry: &Registry, in_detail: bool) -> (StatusCode,
 
 /// Returns the response body for a request that failed because the control plane does not answer.
 pub(super) fn no_control_plane() -> String {
-    let reason = "the control plane does not answer: it needs a majority of its nodes and feature \
-                  level 3";
+    let reason = "the control plane does not answer: it needs a majority of its nodes";
     reply::body(&Refused::with_outcome(Outcome::Unknown, reason))
 }
 

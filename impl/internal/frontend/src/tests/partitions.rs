@@ -20,7 +20,6 @@ use ringleader_protocols::keyspace::range::Token;
 use ringleader_table::check::Side;
 use ringleader_table::partition::{self, Operation};
 use ringleader_table::request;
-use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::cell::Cell;
 use std::future::{pending, ready};
@@ -56,7 +55,7 @@ impl Shop {
         let directory = tempfile::tempdir().unwrap();
         let (address, _, router) = start_node(directory.path(), 1, (None, None), pending()).await;
         let node = router.node().clone();
-        until(async || node.cluster().identity().level >= FeatureLevel::THIRD).await;
+        until(async || node.cluster().identity().cluster.is_some()).await;
         let other = Router::new(node, 1, Duration::ZERO);
         let shop =
             Self { address, router, other, last_group: Cell::new(10_000), _directory: directory };

@@ -142,23 +142,17 @@ async fn validate<R: Routing>(
     }
 }
 
-/// Returns the state of each item. If `by_item` is false, or a leader runs an earlier release, one
-/// changed or locked item makes all items of its group count as written.
+/// Returns the state of each item. If `by_item` is false, one changed or locked item makes
+/// all items of its group count as written.
 async fn check<R: Routing>(
     router: &R,
     gets: &TransactGet,
     shares: &[Share],
     by_item: bool,
 ) -> Result<Option<Vec<(usize, ItemState)>>, R::Error> {
-    let ask = |read: fn(TransactGet, u64) -> Read| {
-        round(router, shares.iter().map(move |it| (it.group, read(it.gets(gets), it.read_at))))
-    };
-    let detailed = if by_item { ask(Read::Check).await.ok() } else { None };
-    let found = match detailed {
-        Some(found) => found,
-        None => ask(Read::Confirm).await?,
-    };
-    let Some(found) = found else { return Ok(None) };
+    let read = if by_item { Read::Check } else { Read::Confirm };
+    let reads = shares.iter().map(|it| (it.group, read(it.gets(gets), it.read_at)));
+    let Some(found) = round(router, reads).await? else { return Ok(None) };
     let mut all = Vec::new();
     for (Share { positions, .. }, found) in shares.iter().zip(found) {
         let states = match found {

@@ -1,7 +1,7 @@
 //! Tests that requests and results keep the encoding and the meaning of each version.
 
 use super::state;
-use crate::codec::{self, EncodeError, VERSION_2_TAG, VERSION_3_TAG, encode};
+use crate::codec::{self, VERSION_2_TAG, VERSION_3_TAG, encode};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_item::{
@@ -13,12 +13,8 @@ use ringleader_item::{
 };
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_replica::ReplicatedState;
-use ringleader_table::changes;
-use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session, Version};
+use ringleader_table::request::{Answer, Command, Found, Operation, Session, Version};
 use ringleader_table::wire::{v1, v2, v3};
-use ringleader_wire::cluster::FeatureLevel;
-
-const LEVELS: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::SECOND, FeatureLevel::THIRD];
 
 fn songs() -> TableName {
     TableName::new("songs").unwrap()
@@ -37,7 +33,7 @@ fn create() -> Operation {
 }
 
 #[test]
-fn a_command_has_the_bytes_of_its_level_and_comes_back_from_them() {
+fn a_command_comes_back_from_the_bytes_of_each_version() {
     let delete = Delete::new(songs(), Item::from([("id", "a".into())]));
     let old = v1::Command::Delete(delete.clone());
     let (lag, session) = (5_u32, Some(Session::new(8, 9)));
@@ -53,9 +49,9 @@ fn a_command_has_the_bytes_of_its_level_and_comes_back_from_them() {
             (7, lag, session),
         ),
     ];
-    for (level, (expected, version, fields)) in LEVELS.into_iter().zip(entries) {
-        let entry = codec::encode_command(command.clone(), level).unwrap();
-        assert_eq!(entry, expected.unwrap());
+    assert_eq!(codec::encode_command(command.clone()).ok().as_ref(), entries[2].0.as_ref().ok());
+    for (entry, version, fields) in entries {
+        let entry = entry.unwrap();
         let decoded = codec::decode_command(entry.as_bytes()).unwrap();
         assert_eq!((decoded.version(), &decoded.operation), (version, &command.operation));
         assert_eq!((decoded.now_unix_ms, decoded.index_lag_ms, decoded.session), fields);
@@ -63,28 +59,9 @@ fn a_command_has_the_bytes_of_its_level_and_comes_back_from_them() {
 }
 
 #[test]
-fn a_request_that_a_level_cannot_express_names_the_level_that_it_needs() {
-    let needs = |encoded| match encoded {
-        Ok(_) => None,
-        Err(EncodeError::NeedsLevel(level)) => Some(level),
-        Err(EncodeError::TooLong(error)) => panic!("{error}"),
-    };
-    let command = |operation: Operation| {
-        LEVELS.map(|level| needs(codec::encode_command(Command::new(operation.clone(), 0), level)))
-    };
-    let [_, second, third] = LEVELS.map(Some);
-    assert_eq!(command(create()), [second, None, None]);
-    assert_eq!(command(Operation::Changes(changes::Operation::Trim)), [third, third, None]);
-    assert_eq!(
-        LEVELS.map(|it| needs(codec::encode_read(&Read::Applied, it))),
-        [second, None, None]
-    );
-}
-
-#[test]
 fn a_request_of_version_1_gets_no_options_also_inside_a_later_version() {
     let mut state = state();
-    let entry = codec::encode_command(Command::new(create(), 0), FeatureLevel::THIRD).unwrap();
+    let entry = codec::encode_command(Command::new(create(), 0)).unwrap();
     state.apply(LogIndex(1), &entry).unwrap();
     let update = UpdateTable {
         table: songs(),
@@ -116,13 +93,13 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
     const MINUTE: u64 = 60_000;
     const GAP: u64 = 1_000 * MINUTE;
     let (mut state, mut index) = (state(), 0);
-    let mut apply = |command, level| {
+    let mut apply = |command| {
         index += 1;
-        let entry = codec::encode_command(command, level).unwrap();
+        let entry = codec::encode_command(command).unwrap();
         let answer = state.apply(LogIndex(index), &entry).unwrap();
         (entry.as_bytes()[..9].to_vec(), codec::decode_answer(answer.as_bytes()).unwrap())
     };
-    apply(Command::new(create(), 0), FeatureLevel::THIRD);
+    apply(Command::new(create(), 0));
     // Each request differs from the others, so it is refused exactly if its token is still known.
     let mut is_known = |token: &str, now_unix_ms: u64, gap_ms: u64| {
         let put = Put::new(songs(), PackedItem::pack(&Item::from([("id", "a".into())])));
@@ -135,9 +112,7 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
         let transact = Operation::Transact { write, fingerprint: now_unix_ms.into(), now_unix_ms };
         let mut command = Command::new(transact, now_unix_ms);
         command.held_gap_ms = gap_ms;
-        let earlier = codec::encode_command(command.clone(), FeatureLevel::SIXTH).unwrap();
-        assert_eq!(earlier.as_bytes()[0], VERSION_3_TAG);
-        let (head, answer) = apply(command, FeatureLevel::SEVENTH);
+        let (head, answer) = apply(command);
         assert!(gap_ms == 0 || head == [&[0x87][..], &gap_ms.to_le_bytes()].concat());
         matches!(answer, Answer::Rejected(_))
     };
@@ -150,12 +125,11 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
 }
 
 #[test]
-fn a_home_group_numbers_its_tables_from_the_first_creation_at_level_8() {
+fn a_home_group_numbers_its_tables_from_the_first_creation_with_a_generation() {
     let (mut state, mut index) = (state(), 0);
     let mut apply = |operation| {
         index += 1;
-        let entry =
-            codec::encode_command(Command::new(operation, 0), FeatureLevel::EIGHTH).unwrap();
+        let entry = codec::encode_command(Command::new(operation, 0)).unwrap();
         let answer = codec::decode_answer(state.apply(LogIndex(index), &entry).unwrap().as_bytes());
         let Ok(Answer::Table(table)) = answer else { panic!("{answer:?}") };
         table.options.generation.map(|it| (it.era.0, it.number))
@@ -171,7 +145,4 @@ fn a_home_group_numbers_its_tables_from_the_first_creation_at_level_8() {
         assert_eq!(apply(in_era(era)), generation);
         assert_eq!(apply(Operation::DeleteTable(songs())), generation);
     }
-    assert!(
-        codec::encode_command(Command::new(in_era(Some(0)), 0), FeatureLevel::SEVENTH).is_err()
-    );
 }

@@ -1,8 +1,8 @@
-//! Converts commands from and to each version.
+//! Converts commands from each version, and to the current one.
 
-use super::{NEEDS_V2, NEEDS_V3, NeedsVersion, v1, v2, v3};
+use super::{v1, v2, v3};
 use crate::request::{Command, Operation, Version};
-use ringleader_item::{Capacity, TableOptions};
+use ringleader_item::TableOptions;
 
 impl From<v1::Command> for Operation {
     fn from(command: v1::Command) -> Self {
@@ -113,53 +113,8 @@ impl From<Operation> for v3::Operation {
     }
 }
 
-impl TryFrom<Operation> for v2::Operation {
-    type Error = NeedsVersion;
-
-    fn try_from(operation: Operation) -> Result<Self, NeedsVersion> {
-        if matches!(&operation, Operation::CreateTable(table) if table.1.needs_level_3())
-            || matches!(&operation, Operation::UpdateTable(change) if change.stream.is_some())
-        {
-            return Err(NEEDS_V3);
-        }
-        if let v3::Operation::Base(it) = operation.into() { Ok(it) } else { Err(NEEDS_V3) }
-    }
-}
-
 impl From<Command> for v3::Command {
     fn from(Command { now_unix_ms, index_lag_ms, session, operation, .. }: Command) -> Self {
         Self { now_unix_ms, index_lag_ms, session, operation: operation.into() }
-    }
-}
-
-impl TryFrom<Command> for v2::Command {
-    type Error = NeedsVersion;
-
-    /// Leaves out the session.
-    fn try_from(command: Command) -> Result<Self, NeedsVersion> {
-        let Command { now_unix_ms, index_lag_ms, operation, .. } = command;
-        Ok(Self { now_unix_ms, index_lag_ms, operation: operation.try_into()? })
-    }
-}
-
-impl TryFrom<Command> for v1::Command {
-    type Error = NeedsVersion;
-
-    /// Leaves out the session, the time, the index lag and a table's creation token.
-    fn try_from(command: Command) -> Result<Self, NeedsVersion> {
-        let is_plain =
-            |it: &TableOptions| it.capacity == Capacity::default() && it.indexes.is_empty();
-        match command.operation.try_into()? {
-            v2::Operation::Base(command) => Ok(command),
-            v2::Operation::CreateTable(table) if is_plain(&table.1) => {
-                Ok(Self::CreateTable(table.0))
-            }
-            v2::Operation::UpdateTable(change) if !change.has_options() => {
-                Ok(Self::UpdateTable(change.update))
-            }
-            v2::Operation::CreateTable(_)
-            | v2::Operation::UpdateTable(_)
-            | v2::Operation::Advance { .. } => Err(NEEDS_V2),
-        }
     }
 }

@@ -62,7 +62,8 @@ impl From<Found> for v3::Found {
             Found::Applied(index) => Self::Base(v2::Found::Applied(index)),
             // Version 2 has every operation that the tables propose as maintenance.
             Found::Maintenance(operation) => {
-                Self::Base(v2::Found::Maintenance(operation.and_then(|it| it.try_into().ok())))
+                let base = |it| if let v3::Operation::Base(it) = it { Some(it) } else { None };
+                Self::Base(v2::Found::Maintenance(operation.map(Into::into).and_then(base)))
             }
             Found::Rejected(rejection) => Self::Base(v2::Found::Rejected(rejection)),
             Found::Moved(redirect) => Self::Base(v2::Found::Moved(redirect)),

@@ -8,7 +8,7 @@
 //! | direction | trait |
 //! |---|---|
 //! | from any version, and to [`v3`] | [`From`] |
-//! | to [`v2`] and [`v1`] | [`TryFrom`], which fails with [`NeedsVersion`] |
+//! | a result, to [`v2`] and [`v1`] | [`TryFrom`], which fails with [`NeedsVersion`] |
 
 mod answer;
 mod command;
@@ -24,12 +24,12 @@ pub use read::VersionedRead;
 
 use crate::request::Version;
 
-/// A request or a result that an earlier version cannot express.
+/// A result that an earlier version cannot express.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it needs the wire format {version:?}")]
 #[non_exhaustive]
 pub struct NeedsVersion {
-    /// The first version that can express the request or result.
+    /// The first version that can express the result.
     pub version: Version,
 }
 

@@ -1,6 +1,6 @@
-//! Converts reads from and to each version.
+//! Converts reads from each version, and to the current one.
 
-use super::{NEEDS_V2, NEEDS_V3, NeedsVersion, two_phase, v1, v2, v3};
+use super::{two_phase, v1, v2, v3};
 use crate::request::{Found, Operation, Read, Version};
 
 /// A decoded read, together with the wire format that determines the form of its result. See
@@ -138,27 +138,4 @@ fn waiting(read: Read, wrap: impl FnOnce(Box<v1::Read>) -> two_phase::Read) -> v
     let read = read.into();
     let v3::Read::Base(v2::Read::Base(inner)) = read else { return read };
     v3::Read::TwoPhase(wrap(Box::new(inner)))
-}
-
-impl TryFrom<Read> for v2::Read {
-    type Error = NeedsVersion;
-
-    fn try_from(read: Read) -> Result<Self, NeedsVersion> {
-        if let v3::Read::Base(it) = read.into() { Ok(it) } else { Err(NEEDS_V3) }
-    }
-}
-
-impl TryFrom<Read> for v1::Read {
-    type Error = NeedsVersion;
-
-    fn try_from(read: Read) -> Result<Self, NeedsVersion> {
-        match read.try_into()? {
-            v2::Read::Base(read) => Ok(read),
-            v2::Read::Table(name) => Ok(Self::Table(name)),
-            v2::Read::Maintenance { now_unix_ms } => {
-                Ok(Self::Upkeep { now_unix_s: now_unix_ms / 1_000 })
-            }
-            v2::Read::Applied => Err(NEEDS_V2),
-        }
-    }
 }

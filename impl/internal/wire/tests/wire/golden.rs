@@ -4,9 +4,7 @@
 use bytes::BytesMut;
 use ringleader_core::group::{Durable, Entry, Log, Membership, Message, Payload, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
-use ringleader_wire::frame::{
-    Answered, Forward, ForwardOutcome, ForwardRequest, Frame, GroupNumber, Hello, Incarnation,
-};
+use ringleader_wire::frame::{Frame, GroupNumber, Hello, Incarnation};
 use ringleader_wire::record::Logged;
 use ringleader_wire::{Command, frame, machine, record};
 
@@ -102,19 +100,6 @@ fn frames_have_these_bytes() {
          03000000000000000100000003000000 \
          000000007075740300000000000000",
     );
-    let request = ForwardRequest::Write(Command::new(&b"put"[..]));
-    check(
-        Frame::Forward(Forward { incarnation, id: 6, request }),
-        "524c 01 03 1f000000 06f5e691 09000000000000000600000000000000 \
-         000000000300000000000000707574",
-    );
-    let outcome = ForwardOutcome::NotLeader { leader: Some(ReplicaId(0)) };
-    check(
-        Frame::Answered(Answered { incarnation, id: 6, outcome }),
-        "524c 01 04 16000000 c675f1ea 09000000000000000600000000000000 \
-         010000000100",
-    );
-    // The following frames have a higher version, which a node of version 1 rejects.
     check(Frame::Group(GroupNumber(3)), "524c 02 05 04000000 89ef0c47 03000000");
     check(
         Frame::Machine(machine::encode_message(&7_u8).unwrap()),

@@ -1,30 +1,34 @@
-//! Tests of nodes that know their cluster, mixed with nodes of feature level 1, which do not
-//! support the handshake.
+//! Tests of which peers a node accepts. A mock plays the peers of older releases.
 
-use crate::cluster::events::{self, logged, refused};
+use crate::cluster::events::{logged, refused};
 use crate::cluster::list::{List, append};
 use crate::cluster::{Clock, Group, Node, on_one_thread};
+use bytes::BytesMut;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_node::limits::INBOUND_CONNECTIONS_MAX;
 use ringleader_node::repair::{RepairError, fetch_in_cluster};
 use ringleader_node::{Cluster, Outcome};
-use ringleader_replica::Role;
-use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity, Rejection};
-use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
+use ringleader_protocols::host::NodeId;
+use ringleader_wire::cluster::{
+    ClusterId, FeatureLevel, Handshake, Identity, Purpose, Rejection, Report,
+};
+use ringleader_wire::frame::{self, Frame, GroupNumber, Hello, Incarnation, Layout};
 use std::time::Duration;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::sleep;
 
 const TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The step that the refusal of an older peer must name.
+const STEP: &str = "stop all nodes and routers, upgrade them, and start them again";
 
 fn at(level: FeatureLevel) -> Cluster {
     Cluster::new(Identity::new(None, level), None)
 }
 
-fn raised() -> Identity {
-    Identity::new(Some(ClusterId::from_bytes([7; 16])), FeatureLevel::SECOND)
+pub(super) fn raised() -> Identity {
+    Identity::new(Some(ClusterId::from_bytes([7; 16])), FeatureLevel::SUPPORTED)
 }
 
 async fn start(group: &mut Group, id: u8, cluster: Option<&Cluster>) -> Node {
@@ -32,49 +36,126 @@ async fn start(group: &mut Group, id: u8, cluster: Option<&Cluster>) -> Node {
     group.start(ReplicaId(id)).await
 }
 
-async fn until(mut holds: impl FnMut() -> bool) {
-    while !holds() {
-        sleep(Duration::from_millis(5)).await;
-    }
-}
-
 async fn write(node: &Node) {
     while !matches!(node.handle.write(append(7)).await, Outcome::Done(_)) {}
 }
 
-fn is_supported(cluster: &Cluster, peers: &[u8]) -> bool {
-    cluster.is_supported_by(peers.iter().copied().map(ReplicaId).collect(), FeatureLevel::SECOND)
+/// Returns the report of a peer of this cluster that is at `level`, and supports `supported`.
+pub(super) fn report(level: u32, supported: u32) -> Report {
+    let identity = Identity::new(raised().cluster, FeatureLevel::new(level));
+    let mut report = Report::new(identity, Incarnation(1));
+    report.supported = FeatureLevel::new(supported);
+    report
+}
+
+async fn say(stream: &mut TcpStream, message: Handshake) {
+    stream.write_all(&message.encode()).await.unwrap();
+}
+
+async fn hear(stream: &mut TcpStream) -> Handshake {
+    let mut bytes = BytesMut::new();
+    loop {
+        bytes.extend([stream.read_u8().await.unwrap()]);
+        if let Some(message) = Handshake::take(&mut bytes).unwrap() {
+            return message;
+        }
+    }
+}
+
+/// Plays the acceptor's part of a handshake, and returns the dialer's greeting.
+pub(super) async fn answer(
+    stream: &mut TcpStream,
+    rejection: Option<Rejection>,
+    own: Report,
+) -> Handshake {
+    let greeting = hear(stream).await;
+    say(stream, Handshake::Challenge([0; 16])).await;
+    hear(stream).await;
+    say(stream, Handshake::Verdict(rejection, Some(own), None)).await;
+    greeting
+}
+
+/// Plays the dialer's part of a handshake with node 0, and returns that node's rejection, if any.
+pub(super) async fn dial(group: &Group, greeting: Handshake) -> (TcpStream, Option<Rejection>) {
+    let mut stream = TcpStream::connect(&group.addresses[&ReplicaId(0)]).await.unwrap();
+    say(&mut stream, greeting).await;
+    hear(&mut stream).await;
+    say(&mut stream, Handshake::Proof(None)).await;
+    let Handshake::Verdict(rejection, ..) = hear(&mut stream).await else { panic!("no verdict") };
+    (stream, rejection)
 }
 
 #[test]
-fn an_old_node_takes_part_until_the_level_is_raised() {
+fn an_older_node_or_router_that_dials_is_refused() {
+    // The server runs at level 8, and a member of the library at level 3.
+    for level in [8, 3] {
+        on_one_thread(Clock::Real, async {
+            let mut group = Group::new(TIMEOUT).await;
+            group.listeners.retain(|id, _| id.0 == 0);
+            let cluster = Cluster::new(report(level, 8).identity, None);
+            let _node = start(&mut group, 0, Some(&cluster)).await;
+            for (from, purpose) in [(1, Purpose::Link), (1 << 63, Purpose::Client)] {
+                for (supported, expected) in [(7, Some(Rejection::Level)), (8, None)] {
+                    let (to, own) = (Some(NodeId(0)), report(3, supported));
+                    let greeting = Handshake::NodeGreeting(NodeId(from), to, purpose, own, [0; 16]);
+                    assert_eq!(dial(&group, greeting).await.1, expected);
+                }
+                logged(&["refused a node", &format!("claims={from} "), STEP]).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_node_leaves_an_older_peer_whatever_its_verdict() {
+    for verdict in [None, Some(Rejection::Level), Some(Rejection::Foreign)] {
+        on_one_thread(Clock::Real, async {
+            let mut group = Group::new(TIMEOUT).await;
+            let older = group.listeners.remove(&ReplicaId(1)).unwrap();
+            let _node = start(&mut group, 0, Some(&Cluster::new(raised(), None))).await;
+            let (mut stream, _) = older.accept().await.unwrap();
+            answer(&mut stream, verdict, report(7, 7)).await;
+            assert!(stream.read_u8().await.is_err(), "the node has sent a frame");
+            logged(&["cannot use a peer", "peer=1 ", STEP]).await;
+        });
+    }
+}
+
+#[test]
+fn a_router_leaves_a_cluster_that_is_below_the_oldest_level() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
-        let (first, second) = (at(FeatureLevel::FIRST), at(FeatureLevel::FIRST));
-        // Only two of the three nodes run, so nothing commits without both. Each node takes a turn
-        // at leading and at forwarding.
-        let (new, old) =
-            (start(&mut group, 0, Some(&first)).await, start(&mut group, 2, None).await);
-        for (leader, follower) in [(&new, &old), (&old, &new)] {
-            write(follower).await;
-            while leader.handle.status().role != Role::Leader {
-                follower.handle.hand_over().await;
-                write(follower).await;
+        let seed = group.listeners.remove(&ReplicaId(0)).unwrap();
+        let seeds = vec![group.addresses[&ReplicaId(0)].clone()];
+        let router = ringleader_node::Node::<List>::client(seeds, at(FeatureLevel::OLDEST), None);
+        tokio::task::spawn_local(async move {
+            loop {
+                answer(&mut seed.accept().await.unwrap().0, None, report(7, 8)).await;
             }
-        }
-        events::record();
-        let _other = start(&mut group, 1, Some(&second)).await;
-        logged(&["connected to peer", "peer=0 "]).await;
-        assert!(!is_supported(&first, &[1]), "an old node is connected, member or not");
+        });
+        while !router.connected(TIMEOUT).await.unwrap_err().contains(STEP) {}
+    });
+}
 
-        assert!(first.learn(raised()));
-        until(|| second.identity() == raised() && is_supported(&first, &[1])).await;
-        assert!(!is_supported(&first, &[1, 2]));
-        until(|| is_supported(&second, &[0])).await;
-        write(&new).await;
-        events::record();
-        refused(2, "feature levels").await;
-        assert!(old.handle.status().commit < new.handle.status().commit, "it hears nothing");
+#[test]
+fn a_node_without_a_handshake_is_refused_in_both_directions() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let first_release = group.listeners.remove(&ReplicaId(1)).unwrap();
+        let _node = start(&mut group, 0, Some(&at(FeatureLevel::OLDEST))).await;
+        for _ in 0..2 {
+            // Release 0.1.0 hangs up on a greeting. The next connection must open with one again.
+            hear(&mut first_release.accept().await.unwrap().0).await;
+        }
+        logged(&["peer=1 ", "0.1.0", STEP]).await;
+
+        let hello = Hello { from: ReplicaId(1), to: ReplicaId(0), incarnation: Incarnation(1) };
+        let mut bytes = Vec::new();
+        frame::encode_into(&Frame::Hello(hello), &mut bytes);
+        let mut stream = TcpStream::connect(&group.addresses[&hello.to]).await.unwrap();
+        stream.write_all(&bytes).await.unwrap();
+        assert!(stream.read_u8().await.is_err());
+        refused(1, STEP).await;
     });
 }
 
@@ -82,46 +163,16 @@ fn an_old_node_takes_part_until_the_level_is_raised() {
 fn a_new_store_does_not_raise_the_level_of_an_old_cluster() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
-        let (upgraded, fresh) = (at(FeatureLevel::FIRST), at(FeatureLevel::SECOND));
-        let member = start(&mut group, 0, Some(&upgraded)).await;
+        let behind = report(7, 8).identity;
+        let (running, fresh) = (Cluster::new(behind, None), at(FeatureLevel::SUPPORTED));
+        let member = start(&mut group, 0, Some(&running)).await;
         let _late_founder = start(&mut group, 1, Some(&fresh)).await;
-        until(|| is_supported(&upgraded, &[1])).await;
-        refused(0, "feature levels").await;
-        refused(1, "feature levels").await;
-        assert_eq!(upgraded.identity().level, FeatureLevel::FIRST);
-        assert_eq!(member.handle.status().leader, None);
-        assert!(upgraded.learn(raised()));
+        refused(0, "feature level").await;
+        refused(1, "feature level").await;
+        assert_eq!(running.identity(), behind);
+        assert!(running.learn(raised()));
         write(&member).await;
         assert_eq!(fresh.identity(), raised());
-    });
-}
-
-#[test]
-fn a_new_store_does_not_raise_the_level_of_a_cluster_that_has_its_id() {
-    on_one_thread(Clock::Real, async {
-        let mut group = Group::new(TIMEOUT).await;
-        let (running, fresh) = (Cluster::new(raised(), None), at(FeatureLevel::THIRD));
-        let _member = start(&mut group, 0, Some(&running)).await;
-        let _late_founder = start(&mut group, 1, Some(&fresh)).await;
-        until(|| is_supported(&running, &[1])).await;
-        refused(0, "feature levels").await;
-        refused(1, "feature levels").await;
-        assert_eq!(running.identity(), raised());
-    });
-}
-
-#[test]
-fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
-    on_one_thread(Clock::Real, async {
-        let mut group = Group::new(TIMEOUT).await;
-        let cluster = Cluster::new(Identity::new(None, FeatureLevel::FIRST), Some(b"secret"));
-        let guarded = start(&mut group, 0, Some(&cluster)).await;
-        let old = [start(&mut group, 1, None).await, start(&mut group, 2, None).await];
-        write(&old[0]).await;
-        events::record();
-        refused(1, "peer secret").await;
-        refused(2, "peer secret").await;
-        assert_eq!(guarded.handle.status().last.0, 0);
     });
 }
 
@@ -129,7 +180,7 @@ fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
 fn silent_strangers_do_not_keep_a_peer_out() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
-        let node = start(&mut group, 0, Some(&at(FeatureLevel::SECOND))).await;
+        let node = start(&mut group, 0, Some(&at(FeatureLevel::SUPPORTED))).await;
         let address = group.addresses[&ReplicaId(0)].clone();
         let mut silent = Vec::new();
         for _ in 0..=INBOUND_CONNECTIONS_MAX {
@@ -141,7 +192,7 @@ fn silent_strangers_do_not_keep_a_peer_out() {
             _ = newest.read_u8() => panic!("the newest connection was turned away"),
             _ = oldest.read_u8() => {}
         }
-        let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SECOND))).await;
+        let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SUPPORTED))).await;
         write(&node).await;
     });
 }
@@ -151,7 +202,7 @@ fn a_repair_takes_nothing_from_a_node_without_the_cluster_id() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
         group.size = 1;
-        let foreign = start(&mut group, 0, Some(&at(FeatureLevel::FIRST))).await;
+        let foreign = start(&mut group, 0, Some(&at(FeatureLevel::SUPPORTED))).await;
         write(&foreign).await;
         let hello = Hello { from: ReplicaId(2), to: ReplicaId(0), incarnation: Incarnation(1) };
         let question =
@@ -168,18 +219,13 @@ fn a_copy_with_the_same_cluster_id_is_refused() {
         let (mut original, mut copy) = (Group::new(TIMEOUT).await, Group::new(TIMEOUT).await);
         let last = ReplicaId(2);
         copy.addresses.insert(last, original.addresses[&last].clone());
-        let listed = Cluster::new(raised(), None);
+        let cluster = || Cluster::new(raised(), None);
         let _nodes = [
-            start(&mut original, 1, Some(&Cluster::new(raised(), None))).await,
-            start(&mut original, 2, Some(&listed)).await,
+            start(&mut original, 1, Some(&cluster())).await,
+            start(&mut original, 2, Some(&cluster())).await,
+            start(&mut copy, 1, Some(&cluster())).await,
         ];
-        // If the original's node 2 accepted a handshake from the copy's node 1, it would show up in
-        // `stray`.
-        let (stray, neighbour) = (Cluster::new(raised(), None), Cluster::new(raised(), None));
-        let _copies =
-            [start(&mut copy, 1, Some(&stray)).await, start(&mut copy, 0, Some(&neighbour)).await];
-        until(|| is_supported(&stray, &[0]) && is_supported(&listed, &[1])).await;
         refused(1, "different clusters").await;
-        assert!(!is_supported(&stray, &[2]));
+        logged(&["cannot use a peer", "peer=2 ", "different clusters"]).await;
     });
 }

@@ -37,7 +37,7 @@ const FOUNDERS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
 
 fn cluster_with_id(byte: u8) -> Cluster {
     let id = ClusterId::from_bytes([byte; 16]);
-    Cluster::new(Identity::new(Some(id), FeatureLevel::THIRD), Some(SECRET))
+    Cluster::new(Identity::new(Some(id), FeatureLevel::SUPPORTED), Some(SECRET))
 }
 
 /// Returns the member for a slot and a node. The id of a node's store is the node's id plus one.
@@ -145,7 +145,7 @@ impl Hosts {
     }
 
     fn client(&self, secret: &[u8]) -> Node<Counter> {
-        let unknown = Cluster::new(Identity::new(None, FeatureLevel::FIRST), Some(secret));
+        let unknown = Cluster::new(Identity::new(None, FeatureLevel::SUPPORTED), Some(secret));
         Node::client(vec![self.group.addresses[&ReplicaId(0)].clone()], unknown, None)
     }
 

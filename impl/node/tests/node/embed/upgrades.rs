@@ -304,13 +304,13 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
                 embed::Member::start(config, Tape::default()).unwrap()
             }
         };
-        // While a member is down, the others must assume that it still runs the earlier release.
+        // A majority moves on to batches, which alone can require a version.
         let members = [0, 1].map(start);
         members[1].apply("new=1").wait().unwrap();
         let early = members[1].apply_requiring(1, "never=1").wait().unwrap_err().to_string();
-        assert!(early.contains("earlier release of the library"), "{early}");
+        assert!(early.contains("member 0 has version 0"), "{early}");
         if !is_on_disk {
-            // A new member does not wait for a final id that the cluster cannot have yet.
+            // A new member learns the final id from the others.
             let (path, founders) = (directory.path().join("70"), ["a:1", "b:1", "c:1"]);
             let config = Config::joining("fixture", founders, 70, free_address(), path);
             let config =
@@ -319,10 +319,6 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
             joiner.apply("").wait().unwrap();
         }
         let last = start(2);
-        crate::embed::until(|| {
-            let refusal = last.apply_requiring(1, "never=1").wait().unwrap_err();
-            refusal.to_string().contains("member 0 has version 0")
-        });
         let calls: Vec<_> = (0..50).map(|_| last.apply("new=2")).collect();
         assert!(calls.into_iter().all(|it| it.wait().is_ok()));
         drop((members, last));

@@ -89,7 +89,7 @@ enum Action {
 impl State {
     fn moment(&self, machine: usize) -> Moment {
         let error = if self.is_wrong[machine] { self.error } else { 0 };
-        Moment { now: self.now, own_ms: (self.now + error).unsigned_abs(), has_earlier_peer: false }
+        Moment { now: self.now, own_ms: (self.now + error).unsigned_abs() }
     }
 
     fn vote(&self, node: usize) -> Vote {
@@ -123,7 +123,7 @@ impl State {
         let mut comparison = before.compare();
         for &peer in peers {
             let vote = self.vote(peer);
-            self.nodes[node].hear(&mut comparison, Some(vote), moment);
+            self.nodes[node].hear(&mut comparison, vote, moment);
             self.judge(node);
         }
         self.nodes[node].conclude(&comparison, moment);
@@ -165,7 +165,7 @@ impl State {
             let mut router = Timekeeper::new(Role::Router, None, None);
             let mut comparison = router.compare();
             for node in (0..NODES).filter(|it| asked >> it & 1 == 1) {
-                router.hear(&mut comparison, Some(votes[node]), self.moment(0));
+                router.hear(&mut comparison, votes[node], self.moment(0));
             }
             router.conclude(&comparison, self.moment(0));
             (asked, router)

@@ -241,7 +241,7 @@ impl World {
 impl Duty {
     fn begin(self, world: &World) -> (Turn, Option<Call>) {
         match self {
-            Self::Exchange => (Turn::exchange(&world.membership(), PEER, true, |_| true), None),
+            Self::Exchange => (Turn::exchange(&world.membership(), PEER, |_| true), None),
             Self::Collection => (Turn::collection(5), None),
         }
     }

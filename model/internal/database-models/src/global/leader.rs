@@ -55,7 +55,7 @@ impl World {
     }
 
     pub(super) fn exchange(&mut self, region: usize, peer: MemberId, keys: u8) -> Option<()> {
-        self.run(region, Turn::exchange(&self.membership(region)?, peer, true, |_| true), keys);
+        self.run(region, Turn::exchange(&self.membership(region)?, peer, |_| true), keys);
         Some(())
     }
 

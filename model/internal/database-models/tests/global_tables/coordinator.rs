@@ -106,8 +106,7 @@ impl Scenario {
                     world.peer_knows[at][region_of(it)] >> region_of(peer) & 1 == 1
                         || self.lacks == Some(Rule::KnownToAll)
                 };
-                let has_level_7 = self.lacks != Some(Rule::Level7);
-                (Some(peer), Turn::exchange(&known, peer, has_level_7, has_heard))
+                (Some(peer), Turn::exchange(&known, peer, has_heard))
             }
             Job::Reconcile(_) => (None, Turn::reconciliation(known, region.differs)),
             Job::Send(_, peer) => {

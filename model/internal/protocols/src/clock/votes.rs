@@ -27,8 +27,6 @@ pub struct Moment {
     pub now: i64,
     /// The machine's clock, in milliseconds since 1970.
     pub own_ms: u64,
-    /// Whether a peer runs an old release that does not compare clocks.
-    pub has_earlier_peer: bool,
 }
 
 impl Moment {
@@ -254,13 +252,9 @@ impl Timekeeper {
         Comparison { votes: Vec::new(), before: self.used(), was_disputed: self.is_disputed() }
     }
 
-    /// Records one peer's answer. `vote` is `None` if the peer runs an old release that does not
-    /// compare clocks.
-    pub fn hear(&mut self, comparison: &mut Comparison, vote: Option<Vote>, moment: Moment) {
-        match vote {
-            Some(vote) => comparison.votes.push(vote),
-            None => self.check(true, moment.now),
-        }
+    /// Records one peer's answer.
+    pub fn hear(&mut self, comparison: &mut Comparison, vote: Vote, moment: Moment) {
+        comparison.votes.push(vote);
         // Decide right away, so that a peer that hangs does not delay the first write. A dispute,
         // however, is not ended by a single answer.
         if self.is_unchecked && !comparison.was_disputed {
@@ -322,7 +316,7 @@ impl Timekeeper {
             }
             // A router timestamps writes too, so it refuses writes whenever the nodes do.
             let Some(offset) = median(&checked, comparison.before) else {
-                return self.split(moment);
+                return self.split();
             };
             let clocks = votes.iter().filter_map(|it| it.clock);
             let gaps = clocks.filter(|it| agree(it.offset(), offset)).map(gap_ahead_ms);
@@ -332,7 +326,7 @@ impl Timekeeper {
         shown.push(moment.own());
         let decided = median(&shown, self.tie_breaker(comparison));
         let Some(offset) = decided.or_else(|| lower_median(shown.clone(), tolerance_ms)) else {
-            return self.split(moment);
+            return self.split();
         };
         self.is_split = false;
         let is_tie = median(&shown, None).is_none();
@@ -345,10 +339,9 @@ impl Timekeeper {
         }
     }
 
-    fn split(&mut self, moment: Moment) {
+    fn split(&mut self) {
         self.is_split = true;
-        // A peer of an earlier release cannot settle the dispute, and an upgrade must not stop writes.
-        self.is_unchecked |= !moment.has_earlier_peer;
+        self.is_unchecked = true;
     }
 
     /// Records that the process has a time. `is_shared` says whether most of the nodes that
@@ -442,7 +435,7 @@ mod tests {
     #[test]
     fn a_node_without_peers_heeds_its_machine_only_while_its_time_is_doubted() {
         const YEAR: u64 = 365 * 86_400_000;
-        let at = |own_ms| Moment { now: 0, own_ms, has_earlier_peer: false };
+        let at = |own_ms| Moment { now: 0, own_ms };
         let stored = Clock::new(at(YEAR).own()).read(0);
         for (wrong_ms, shown_ms) in [(2 * YEAR, YEAR / 2), (YEAR, YEAR)] {
             let mut keeper = Timekeeper::new(Role::Node, None, Some(stored));

@@ -42,26 +42,3 @@ fn an_iterator_begins_at_a_time_and_names_its_stream() {
         );
     });
 }
-
-#[test]
-fn an_iterator_lacks_its_arn_while_a_peer_runs_an_earlier_release() {
-    local(async {
-        let shop = Shop::start().await;
-        let arn = shop.enable_stream().await;
-        let described = shop.ask("DescribeStream", &json!({"StreamArn": arn})).await;
-        let shard = &described["StreamDescription"]["Shards"][0]["ShardId"];
-        let start = json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "LATEST"});
-        let has_arn = |iterator: &Value| iterator.as_str().unwrap().starts_with("arn:");
-        for is_earlier in [true, false] {
-            // Repeat in a loop, because the next clock comparison removes this made-up peer again.
-            until(async || {
-                ringleader_cluster::clock::note_release(NodeId(9), is_earlier);
-                let first = shop.ask("GetShardIterator", &start).await;
-                let page = shop.ask("GetRecords", &first).await;
-                [&first["ShardIterator"], &page["NextShardIterator"]].map(has_arn)
-                    == [!is_earlier; 2]
-            })
-            .await;
-        }
-    });
-}

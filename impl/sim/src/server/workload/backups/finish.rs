@@ -11,7 +11,6 @@ use crate::server::workload::{Client, Outgoing, Workload, list};
 use crate::server::world::{World, sleep_ms};
 use ringleader_group_state::codec::encode_command;
 use ringleader_table::request::Command;
-use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
@@ -144,7 +143,7 @@ impl Client {
         let mut nodes = self.world.nodes().into_iter().filter_map(|it| it.node());
         if let Some(leader) = nodes.find(|it| it.leader(group) == Some(it.id())) {
             let command = Command::new(load, self.world.unix_seconds() * 1_000);
-            let command = encode_command(command, FeatureLevel::SUPPORTED);
+            let command = encode_command(command);
             drop(leader.write_here(group, command.expect("it has been in a log")).await);
         }
     }

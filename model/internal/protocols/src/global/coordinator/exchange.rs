@@ -76,7 +76,6 @@ pub(super) struct Exchange {
     absence: Absence,
     is_incomplete: bool,
     has_other_peers: bool,
-    can_probe: bool,
     /// If this region has dismissed the peer, the view to send to tell the peer that it is removed.
     farewell: Option<View>,
     stage: Stage,
@@ -86,7 +85,6 @@ impl Exchange {
     pub(super) fn new(
         Membership { view, dismissed, .. }: &Membership,
         peer: MemberId,
-        has_level_7: bool,
         has_heard: impl Fn(MemberId) -> bool,
     ) -> Self {
         // Hold an invitation back until all active regions have heard of the new replica. Otherwise
@@ -109,7 +107,6 @@ impl Exchange {
             absence,
             is_incomplete: view.state(view.own) < State::Active,
             has_other_peers: view.peers().count() > 1,
-            can_probe: has_level_7,
             farewell,
             stage: if is_blocked { Stage::Blocked } else { Stage::Beginning(view.clone()) },
         }
@@ -242,7 +239,7 @@ impl Exchange {
 
     /// Checks whether a dismissed peer that still answers can reach any region that is staying.
     fn watch_departure(&mut self, contact: &mut Contact, now: Duration) -> Next {
-        let Some(view) = self.farewell.as_ref().filter(|_| self.can_probe) else {
+        let Some(view) = &self.farewell else {
             return Next::End(End::Idle);
         };
         let waited = now.saturating_sub(*contact.could_deliver.get_or_insert(now));

@@ -218,10 +218,9 @@ impl Turn {
     pub fn exchange(
         known: &Membership,
         peer: MemberId,
-        has_level_7: bool,
         has_heard: impl Fn(MemberId) -> bool,
     ) -> Self {
-        Self(Kind::Exchange(Exchange::new(known, peer, has_level_7, has_heard)))
+        Self(Kind::Exchange(Exchange::new(known, peer, has_heard)))
     }
 
     /// Creates a turn that activates new replicas and ends this replica if it has left. If the
