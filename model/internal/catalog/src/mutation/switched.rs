@@ -316,7 +316,7 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
         let mut build =
             SwitchedBuild::in_scratch_workspace(scratch_workspace, mutants.to_vec(), Stdio::null)
                 .unwrap();
-        let program = build.scratch_workspace.program("switched-sum");
+        let program = build.scratch_workspace.program_of("debug", "switched-sum");
         let linked = || program.metadata().unwrap().modified().unwrap();
         let mut run = |mutant| build.program("switched-sum", mutant).map(printed);
 
