@@ -13,11 +13,11 @@ jobs:
       - uses: actions/checkout@v4
       - uses: ./
         with:
-          histories: linearizability/crate/tests/data/gate/runs/first
+          histories: linearizability/tests/data/gate/runs/first
       - uses: ./
         id: illegal
         continue-on-error: true
         with:
-          histories: linearizability/crate/tests/data/gate/runs
+          histories: linearizability/tests/data/gate/runs
       - if: steps.illegal.outcome != 'failure'
         run: exit 1

@@ -34,7 +34,7 @@ const DOT_FOLDERS: [&str; 3] = [".cargo", ".ci", ".config"];
 /// Folders with what programs leave behind.
 const LEFT_BEHIND: [&str; 4] = ["target", "ringleader-data", "__pycache__", "node_modules"];
 /// Recorded by others, and not ours to word.
-const FOREIGN: [&str; 1] = ["linearizability/crate/tests/data"];
+const FOREIGN: [&str; 1] = ["linearizability/tests/data"];
 
 /// All files that we wrote.
 pub(crate) fn files() -> Vec<File> {

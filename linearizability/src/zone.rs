@@ -3,7 +3,7 @@
 //!
 //! Source: Gibbons and Korach, "Testing shared memories" (1997), section 4 (zones), extended with
 //! compare-and-sets, unknown outcomes and the initial value. The lemma and its proof are in
-//! `linearizability/crate/src/zone/proof.md`. A test covers all histories of up to 5 operations.
+//! `linearizability/src/zone/proof.md`. A test covers all histories of up to 5 operations.
 //!
 //! A *cluster* is a write together with the reads of its value. A *block* is a cluster, extended by
 //! the cluster of the compare-and-set that found its value, and so on. With distinct values, no

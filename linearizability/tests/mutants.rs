@@ -29,11 +29,11 @@ fn fields(text: &str) -> BTreeMap<String, String> {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 fn mutants() -> Vec<(String, BTreeMap<String, String>)> {
-    let mut mutants: Vec<_> = fs::read_dir(root().join("linearizability/crate/mutants"))
+    let mut mutants: Vec<_> = fs::read_dir(root().join("linearizability/mutants"))
         .unwrap()
         .map(|entry| {
             let path = entry.unwrap().path();
@@ -53,7 +53,7 @@ fn every_mutant_applies_exactly_once() {
         let source = fs::read_to_string(root().join(&mutant["file"])).unwrap();
         assert_eq!(source.matches(&mutant["find"]).count(), 1, "{name}");
         assert_ne!(mutant["find"], mutant["replace"], "{name}");
-        let test = format!("linearizability/crate/tests/{}.rs", mutant["test"]);
+        let test = format!("linearizability/tests/{}.rs", mutant["test"]);
         assert!(root().join(test).exists(), "{name}: its test");
         assert!(!mutant["rule"].is_empty() && !mutant["source"].is_empty(), "{name}");
     }
@@ -106,13 +106,13 @@ fn every_mutant_is_killed_by_its_test() {
     }
     let directory = tempfile::tempdir().unwrap();
     let (workspace, target) = (directory.path().join("copy"), directory.path().join("target"));
-    copy(&root().join("linearizability/crate"), &workspace.join("linearizability/crate"));
+    copy(&root().join("linearizability"), &workspace.join("linearizability"));
     // Create a workspace that contains only this crate.
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let from = manifest.find("members = [").unwrap();
     let to = from + manifest[from..].find(']').unwrap();
     let alone =
-        format!("{}members = [\"linearizability/crate\"{}", &manifest[..from], &manifest[to..]);
+        format!("{}members = [\"linearizability\"{}", &manifest[..from], &manifest[to..]);
     fs::write(workspace.join("Cargo.toml"), alone).unwrap();
     fs::copy(root().join("Cargo.lock"), workspace.join("Cargo.lock")).unwrap();
     for (name, mutant) in mutants() {

@@ -1,4 +1,4 @@
-//! Tests the lemma in `linearizability/crate/src/zone/proof.md`. On all small register histories
+//! Tests the lemma in `linearizability/src/zone/proof.md`. On all small register histories
 //! with distinct values, the zone check must agree with an oracle that tries every order.
 //!
 //! Every run covers all histories of up to four operations, and those of five operations that only

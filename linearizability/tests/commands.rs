@@ -317,7 +317,7 @@ fn a_ci_job_passes_only_with_legal_histories() {
     let gate = || {
         let mut command = Command::new("bash");
         command
-            .arg(package("../ci/gate.sh"))
+            .arg(package("ci/gate.sh"))
             .args(["histories", "reports"])
             .current_dir(directory.0.path());
         let output = command.env("LINCHECK", PROGRAM).output().unwrap();

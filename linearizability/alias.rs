@@ -1,3 +1,0 @@
-//! Another name for the package `ringleader-lincheck`.
-
-pub use original::*;
