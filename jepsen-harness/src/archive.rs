@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
+use crate::judge::Property;
+
 /// The metadata that is stored with a run's history, which is enough to repeat the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
@@ -124,11 +126,11 @@ impl Archive {
 /// Writes `lincheck.json`, from which `lincheck check DIRECTORY` takes each history's model and level.
 pub(crate) fn write_settings<'a>(
     directory: &Path,
-    histories: impl Iterator<Item = (&'a PathBuf, (&'a str, &'a str))>,
+    histories: impl Iterator<Item = (&'a PathBuf, Property)>,
 ) -> Result<()> {
-    let entry = |(path, (model, level)): (&PathBuf, (&str, &str))| {
+    let entry = |(path, Property { data, level }): (&PathBuf, Property)| {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        (name, serde_json::json!({"model": model, "level": level}))
+        (name, serde_json::json!({"model": data.model(), "level": level}))
     };
     let text = serde_json::Value::Object(histories.map(entry).collect());
     let file = directory.join("lincheck.json");

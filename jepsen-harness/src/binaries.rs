@@ -46,7 +46,6 @@ pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
 
 /// Returns a command that builds these programs with the same profile and features as this program.
 /// Returns `None` unless cargo started this program from Ringleader's workspace.
-#[doc(hidden)]
 #[must_use]
 pub fn build_in_checkout(programs: &[Program]) -> Option<Command> {
     let mut command = cargo_build().filter(|_| is_run_from_checkout())?;

@@ -424,12 +424,6 @@ impl Cluster {
         self.nodes.iter().filter_map(Node::first_halt)
     }
 
-    /// The former name of [`Self::unexpected_exits`].
-    #[deprecated(note = "renamed to `unexpected_exits`")]
-    pub fn deserters(&mut self) -> Vec<String> {
-        self.unexpected_exits()
-    }
-
     /// Returns the paths of the nodes' log files.
     #[must_use]
     pub fn logs(&self) -> Vec<PathBuf> {

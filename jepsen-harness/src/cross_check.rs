@@ -74,7 +74,6 @@ pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
 /// # Errors
 ///
 /// If the file cannot be read, or does not hold the results of at least one model.
-#[doc(hidden)]
 pub fn read(file: &Path) -> Result<Vec<Exploration>> {
     let read = || {
         let document: Document = serde_json::from_slice(&std::fs::read(file)?)?;

@@ -9,7 +9,6 @@
 //!   load ----> client programs (JSON lines on standard input and output) --> history --> check
 //! ```
 
-mod check;
 mod client;
 mod config;
 mod damage;
@@ -27,31 +26,27 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use serde_json::{Value, json};
+use lincheck::format::FormatError;
 use tokio::time::Instant;
 
 use crate::generator::Random;
-use crate::history::Line;
-use crate::nemesis::{Fault, FaultReport, catalog, injection};
-use crate::recorder::Histories;
-use crate::run::{Outcome, faults_verdict};
+use crate::nemesis::{Fault, catalog, injection};
+use crate::outcome::{Claim, Outcome, Recording, faults_row};
 use crate::schedule;
 use crate::verdict::{Row, Verdict};
-use crate::workload::{Counts, Load, Size};
-use check::Level;
+use crate::workload::{Load, Size};
 use config::Config;
 use load::Clients;
 use nodes::Nodes;
 use workload::Workload;
 
-/// The default faults for a run that specifies none. Those that do not apply to the system are
-/// skipped.
-const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
+/// The default faults for a run that specifies none. Those that do not apply to a system
+/// described by a file are skipped.
+pub const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
 
 /// An error caused by the configuration or the client program, rather than by the system under
 /// test.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Unusable(String);
 
 impl fmt::Display for Unusable {
@@ -64,7 +59,6 @@ impl std::error::Error for Unusable {}
 
 /// Command-line overrides for a configuration file.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Choices {
     /// The workloads, comma-separated. The default is every workload that the client supports.
     pub workloads: Option<String>,
@@ -81,13 +75,12 @@ pub struct Choices {
 #[derive(Debug)]
 pub struct Test {
     config: Config,
-    workloads: Vec<(Workload, Level)>,
+    workloads: Vec<(Workload, Claim)>,
     faults: Vec<Fault>,
 }
 
 /// The settings for one run of a [`Test`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Run {
     /// The directory for histories, logs and data.
     pub directory: PathBuf,
@@ -99,32 +92,6 @@ pub struct Run {
     pub load: Load,
     /// How many keys a workload uses.
     pub size: Size,
-}
-
-impl Run {
-    /// Creates a run with these settings.
-    #[must_use]
-    pub fn new(directory: PathBuf, load_time: Duration, seed: u64, load: Load, size: Size) -> Self {
-        Self { directory, load_time, seed, load, size }
-    }
-}
-
-/// What a run found.
-#[non_exhaustive]
-pub struct Finished {
-    /// The verdicts, the events and the faults.
-    pub outcome: Outcome,
-    /// The invalid parts of the histories, each with a headline.
-    pub counterexamples: Vec<(String, String)>,
-    /// A JSON summary of each workload: its operation counts, its history file, and the arguments
-    /// to check that file again.
-    pub histories: Value,
-}
-
-impl From<Outcome> for Finished {
-    fn from(outcome: Outcome) -> Self {
-        Self { counterexamples: outcome.counterexamples(), histories: outcome.documents(), outcome }
-    }
 }
 
 /// Returns the name of each workload that this target supports, with a description of its
@@ -147,7 +114,7 @@ impl Test {
             None | Some("all") => supported.iter().map(String::as_str).collect(),
             Some(list) => list.split(',').map(str::trim).collect(),
         };
-        let mut workloads: Vec<(Workload, Level)> = Vec::new();
+        let mut workloads: Vec<(Workload, Claim)> = Vec::new();
         for name in names {
             let workload = Workload::named(name)?;
             if !supported.iter().any(|it| it == name) {
@@ -160,7 +127,7 @@ impl Test {
                 bail!("the workload {name} is named twice");
             }
             let level = choices.level.as_ref().or(config.levels.get(name));
-            workloads.push((workload, Level::of(workload, level.map(String::as_str))?));
+            workloads.push((workload, workload.claim(level.map(String::as_str))?));
         }
         let given = choices.faults.as_ref().or(config.faults.as_ref());
         let mut faults =
@@ -193,32 +160,26 @@ impl Test {
     /// # Errors
     ///
     /// If the system does not start. Returns [`Unusable`] if a client or a hook misbehaves.
-    pub async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Finished> {
+    pub async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Outcome> {
         let make =
             || fs::create_dir_all(&run.directory).and_then(|()| run.directory.canonicalize());
         let directory =
             make().with_context(|| format!("cannot make {}", run.directory.display()))?;
-        let path = |(workload, _): &(Workload, Level)| match self.workloads.len() {
-            1 => run.directory.join("history.jsonl"),
-            _ => run.directory.join(format!("history-{}.jsonl", workload.name)),
-        };
-        let paths: Vec<PathBuf> = self.workloads.iter().map(path).collect();
-        let settings = self.workloads.iter().map(|(workload, level)| (workload.model, level.name));
-        crate::archive::write_settings(&run.directory, paths.iter().zip(settings))?;
         let plural = if self.config.nodes == 1 { "" } else { "s" };
         progress(&format!("starting {} node{plural}", self.config.nodes));
         let mut nodes = Nodes::start(&self.config, &directory, &self.faults).await?;
-        let histories = Histories::create(&paths).context("cannot write the histories")?;
+        let (workloads, claims): (Vec<_>, _) = self.workloads.iter().cloned().unzip();
+        let recording = Recording::start(&run.directory, claims)?;
+        let histories = &recording.histories;
         let mut random = Random::new(run.seed);
         let planned = schedule::plan(&self.faults, run.load_time, self.config.nodes, &mut random);
-        let workloads: Vec<Workload> = self.workloads.iter().map(|(it, _)| *it).collect();
-        let mut clients = Clients::start(&workloads, run, &nodes, &histories, &mut random)?;
+        let mut clients = Clients::start(&workloads, run, &nodes, histories, &mut random)?;
         clients.warm_up().await?;
         progress("load begins");
 
         let (start, mut faults) = (Instant::now(), Vec::new());
         let injected = async {
-            injection::inject(&mut nodes, &histories, &planned, start, progress, &mut faults)
+            injection::inject(&mut nodes, histories, &planned, start, progress, &mut faults)
                 .await?;
             tokio::time::sleep_until((start + run.load_time).max(Instant::now() + faults::CALM))
                 .await;
@@ -264,44 +225,15 @@ impl Test {
                 row.verdict = Verdict::Void;
             }
         }
-        findings.insert(0, faults_verdict(&self.faults, self.faults.len(), &planned, &faults));
+        findings.insert(0, faults_row(&self.faults, self.faults.len(), &planned, &faults));
         progress("checking the history");
-        self.judge(run, (&histories, &paths), &tallies, findings, faults)
-    }
-
-    fn judge(
-        &self,
-        run: &Run,
-        (histories, paths): (&Histories, &[PathBuf]),
-        tallies: &[load::Tally],
-        findings: Vec<Row>,
-        faults: Vec<FaultReport>,
-    ) -> Result<Finished> {
-        let (rows, lines, played) = (findings, Vec::new(), Vec::new());
-        let mut outcome = Outcome { rows, lines, faults, counts: Counts::default(), played };
-        let (mut counterexamples, mut documents) = (Vec::new(), Vec::new());
-        for (place, (workload, level)) in self.workloads.iter().enumerate() {
-            let (history, tally) = (&paths[place], &tallies[place]);
-            let lines = histories.of(place).finish();
-            outcome
-                .lines
-                .extend(lines.with_context(|| format!("cannot write {}", history.display()))?);
-            outcome.counts = outcome.counts + tally.counts;
-            let checked = check::check(history, *workload, *level, tally.counts)?;
-            let rows = tally.rows(run.load_time).into_iter().chain([checked.row]);
-            outcome.rows.extend(rows.map(|row| match self.workloads.len() {
-                1 => row,
-                _ => Row { part: format!("{}: {}", workload.name, row.part), ..row },
-            }));
-            documents.push(json!({
-                "workload": workload.name, "operations": tally.counts, "history": history,
-                "counterexample": checked.counterexample, "anomalies": checked.anomalies,
-                "check": format!("--model {} --level {}", workload.model, level.name),
-            }));
-            let headline = format!("The invalid part of the history ({})", workload.name);
-            counterexamples.extend(checked.counterexample.map(|drawing| (headline, drawing)));
-        }
-        outcome.lines.sort_by_key(Line::time);
-        Ok(Finished { outcome, counterexamples, histories: documents.into() })
+        let tallies = tallies.iter().map(|it| (it.counts, it.rows(run.load_time)));
+        recording.finish(findings, faults, tallies).map_err(|error| {
+            if error.is::<FormatError>() {
+                Unusable(format!("the clients' replies are no history: {error:#}")).into()
+            } else {
+                error
+            }
+        })
     }
 }

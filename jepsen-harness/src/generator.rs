@@ -3,25 +3,26 @@
 //! A key is replaced by a fresh one after a number of operations. A write with an unknown outcome may
 //! take effect at any later time, and too many of those on one key make the history undecidable.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 
 use crate::history::{Fields, Function};
 
-/// A small, fast pseudorandom number generator (`SplitMix64`: Steele, Lea, Flood 2014). One seed
-/// determines all of a run's random choices, identically on every machine.
+/// The source of a run's random choices. One seed determines them all, identically on every machine.
 #[derive(Clone, Debug)]
-pub struct Random(lincheck::random::Random);
+pub struct Random(SplitMix64);
 
 impl Random {
     /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(lincheck::random::Random(seed))
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// Returns the next random number.
     pub fn draw(&mut self) -> u64 {
-        self.0.draw()
+        self.0.next_u64()
     }
 
     /// Returns a random number in `0..below`. The modulo bias is less than 1 in 10^15 for the small
@@ -31,7 +32,7 @@ impl Random {
     ///
     /// If `below` is 0.
     pub fn below(&mut self, below: u64) -> u64 {
-        self.0.below(below)
+        self.draw() % below
     }
 
     /// Returns a random index below `length`.

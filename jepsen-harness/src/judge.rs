@@ -1,7 +1,7 @@
-//! Checks a recorded history against the consistency model of its workload.
+//! Checks a recorded history for the property that its workload promises.
 //!
-//! The checker reads the history file, so `lincheck check` with the arguments of
-//! [`Question::arguments`] reproduces the verdict.
+//! The checker reads the history file, so `lincheck check` with the model and the level of the
+//! [`Property`] reproduces the verdict.
 
 use std::fs;
 use std::path::Path;
@@ -9,154 +9,185 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use lincheck::explain::{CellFormatter, ObjectFormatter};
+use lincheck::format::dialect::Each;
 use lincheck::format::record::{Entry, Kind};
-use lincheck::format::{
-    Dialect, Document, FormatError, Problem, Vocabulary, json_lines, objects, read_with,
-    transactions,
-};
-use lincheck::judge::Finding;
+use lincheck::format::{FormatError, Vocabulary, json_lines, objects, read_with};
+use lincheck::levels::causal::{self, Causality};
 use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
+use lincheck::levels::sequential;
 use lincheck::levels::session::{self, Guarantee};
 use lincheck::models::counter::Counter;
 use lincheck::models::set::Set;
-use lincheck::{Budget, Cell, ResourceLimits};
+use lincheck::{Budget, Cell, Finding, Report, workloads};
 
-use crate::workload::Question;
+use crate::verdict::{Row, Verdict, grouped};
 
-/// The time limit for the checker's search. A history of unique values takes milliseconds, so the
-/// limit matters only for the much harder histories that a broken cluster can produce.
-pub(crate) const SEARCH_MAX: Duration = Duration::from_mins(1);
+/// The limit for the checker's search. A history of unique values takes milliseconds, so the limit
+/// matters only for the much harder histories that a broken cluster can produce.
+const BUDGET: Budget = Budget::time(Duration::from_mins(1));
 
-pub(crate) const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was shown";
+pub(crate) const LINEARIZABLE: &str = "linearizable";
+pub(crate) const STRICT: &str = "strict-serializable";
 
-/// What the checker found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Judgement {
-    /// Some valid order of the operations explains the history.
-    Legal {
-        /// The number of operations checked, which excludes those that certainly had no effect.
-        operations: usize,
-        /// How long the search took.
-        took: Duration,
-    },
-    /// No valid order of the operations explains the history.
-    Illegal {
-        /// A one-sentence description of the violation.
-        summary: String,
-        /// The invalid part of the history, as text and as a diagram.
-        explanation: String,
-    },
-    /// The search gave up.
-    Undecided {
-        /// Why there is no verdict.
-        reason: String,
-    },
+/// The data type that a workload's history is checked against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Data {
+    Registers,
+    Items,
+    Counters,
+    Sets,
+    GrowingSets,
+    Lists,
+    TransactionalRegisters,
+    Accounts,
 }
 
-/// Checks the history in a file.
-///
-/// # Errors
-///
-/// If the file cannot be read or is not a history at all.
-pub fn judge(history: &Path, question: Question) -> Result<Judgement> {
-    let name = || format!("history {}", history.display());
-    let text = fs::read_to_string(history).with_context(name)?;
-    match judged(&text, question) {
-        // No client sent a request. The file is valid, but there is nothing to check.
-        Err(error) if error.problem == Problem::Empty => {
-            Ok(Judgement::Undecided { reason: error.problem.to_string() })
+impl Data {
+    /// Returns the model, as `lincheck` names it.
+    pub(crate) fn model(self) -> &'static str {
+        match self {
+            Self::Registers => "cas-register",
+            Self::Items => "item",
+            Self::Counters => "counter",
+            Self::Sets | Self::GrowingSets => "set",
+            Self::Lists => "list-append",
+            Self::TransactionalRegisters => "rw-register",
+            Self::Accounts => "versioned",
         }
-        Ok(Judgement::Legal { .. }) if !has_success(&text) => {
-            Ok(Judgement::Undecided { reason: NOTHING_SUCCEEDED.to_owned() })
-        }
-        judged => judged.with_context(name),
     }
-}
 
-fn has_success(text: &str) -> bool {
-    let is_ok =
-        |line| matches!(json_lines::entry(line), Ok(Entry::Event(it)) if it.kind == Kind::Ok);
-    text.lines().any(is_ok)
-}
-
-/// Checks the list-append transactions in a file, as `lincheck check --model list-append` does.
-pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
-    let name = || format!("history {}", history.display());
-    let text = fs::read_to_string(history).with_context(name)?;
-    let lists = History::read(Objects::Lists, None, |each| json_lines::read(&text, each));
-    Ok(strictly_serializable(&lists.with_context(name)?))
-}
-
-fn strictly_serializable(history: &History) -> Judgement {
-    let [.., strict] = Isolation::ALL;
-    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
-    match isolation::judge(history, strict, Listing::IfViolated, &limits) {
-        Ok(report) => converted(report.judgement),
-        Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
-    }
-}
-
-/// Checks the item history in a file against all four session guarantees, as
-/// `lincheck check --model item --level session` does.
-pub(crate) fn judge_session_guarantees(history: &Path) -> Result<Judgement> {
-    let name = || format!("history {}", history.display());
-    let text = fs::read_to_string(history).with_context(name)?;
-    sessions(&text, &Guarantee::ALL).with_context(name)
-}
-
-fn sessions(text: &str, guarantees: &[Guarantee]) -> Result<Judgement, FormatError> {
-    let vocabulary = Vocabulary::Item;
-    let document = read(&vocabulary, text)?;
-    let formatter = CellFormatter { vocabulary, names: &document.names };
-    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
-    Ok(converted(session::judge(&document, guarantees, &formatter, &limits)))
-}
-
-fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
-    let budget = Budget::time(SEARCH_MAX);
-    Ok(match question {
-        Question::Items => cells(text, Vocabulary::Item, &budget)?,
-        Question::Registers => cells(text, Vocabulary::CasRegister, &budget)?,
-        Question::Counters => {
-            let document = read(&objects::Counters, text)?;
-            let formatter = ObjectFormatter { names: &document.names };
-            converted(lincheck::judge::judge(&document, &Counter, &formatter, &budget))
-        }
-        Question::Sets => {
-            let document = read(&objects::Sets, text)?;
-            let formatter = ObjectFormatter { names: &document.names };
-            converted(lincheck::judge::judge(&document, &Set, &formatter, &budget))
-        }
-        Question::Transactions => {
-            let document = transactions::read_with(|each| json_lines::read(text, each))?;
-            match History::of_versioned(document) {
-                Ok(history) => strictly_serializable(&history),
-                Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
+    /// Returns the levels at which a history can be checked, as `lincheck` names them.
+    pub(crate) fn levels(self) -> Vec<&'static str> {
+        match self {
+            Self::Registers | Self::Items => {
+                let levels = [LINEARIZABLE, "sequential", "causal-plus", "causal", "session"];
+                levels.into_iter().chain(Guarantee::ALL.map(Guarantee::name)).collect()
+            }
+            Self::Counters | Self::Sets => vec![LINEARIZABLE],
+            Self::GrowingSets => vec!["final-read"],
+            Self::Lists | Self::TransactionalRegisters | Self::Accounts => {
+                Isolation::ALL.iter().chain(Isolation::INTERMEDIATE).map(|it| it.name()).collect()
             }
         }
-        Question::Sessions => sessions(text, &[Guarantee::MonotonicReads])?,
-    })
-}
-
-fn cells(text: &str, vocabulary: Vocabulary, budget: &Budget) -> Result<Judgement, FormatError> {
-    let document = read(&vocabulary, text)?;
-    let formatter = CellFormatter { vocabulary, names: &document.names };
-    Ok(converted(lincheck::judge::judge(&document, &Cell, &formatter, budget)))
-}
-
-fn read<D: Dialect>(dialect: &D, text: &str) -> Result<Document<D::Action>, FormatError> {
-    read_with(dialect, |each| json_lines::read(text, each))
-}
-
-pub(crate) fn converted(judged: lincheck::judge::Judgement) -> Judgement {
-    match judged.finding {
-        Finding::Legal(_) => {
-            Judgement::Legal { operations: judged.operations, took: judged.elapsed }
-        }
-        Finding::Illegal { explanation, .. } => Judgement::Illegal {
-            explanation: format!("{}\n{}", explanation.picture, explanation.prose),
-            summary: explanation.summary,
-        },
-        Finding::Undecided { reason } => Judgement::Undecided { reason },
     }
 }
+
+/// What a history is checked for: a data type, and one of its [levels](Data::levels).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Property {
+    pub(crate) data: Data,
+    pub(crate) level: &'static str,
+}
+
+impl Property {
+    /// Returns the arguments with which `lincheck check` checks the same property.
+    pub(crate) fn arguments(self) -> String {
+        format!("--model {} --level {}", self.data.model(), self.level)
+    }
+
+    /// Checks the history in a file. If the file is not a history, the error is a [`FormatError`].
+    pub(crate) fn judge(self, history: &Path) -> Result<Report> {
+        let name = || format!("history {}", history.display());
+        let text = fs::read_to_string(history).with_context(name)?;
+        let is_ok =
+            |line| matches!(json_lines::entry(line), Ok(Entry::Event(it)) if it.kind == Kind::Ok);
+        if !text.lines().any(is_ok) {
+            return Ok(undecided("no operation succeeded, so nothing was shown".to_owned()));
+        }
+        self.judge_text(&text).with_context(name)
+    }
+
+    fn judge_text(self, text: &str) -> Result<Report, FormatError> {
+        let source = |each: Each<'_>| json_lines::read(text, each);
+        Ok(match self.data {
+            Data::Registers => self.cells(Vocabulary::CasRegister, text)?,
+            Data::Items => self.cells(Vocabulary::Item, text)?,
+            Data::Counters => {
+                let document = read_with(&objects::Counters, source)?;
+                let formatter = ObjectFormatter { names: &document.names };
+                lincheck::judge::judge(&document, &Counter, &formatter, &BUDGET)
+            }
+            Data::Sets => {
+                let document = read_with(&objects::Sets, source)?;
+                let formatter = ObjectFormatter { names: &document.names };
+                lincheck::judge::judge(&document, &Set, &formatter, &BUDGET)
+            }
+            Data::GrowingSets => {
+                let workload = workloads::Workload::Set;
+                workloads::judge(&workload.read(source)?, workload, None, None)
+            }
+            Data::Lists => self.transactions(&History::read(Objects::Lists, None, source)?),
+            Data::TransactionalRegisters => {
+                self.transactions(&History::read(Objects::Registers, None, source)?)
+            }
+            Data::Accounts => self.transactions(&History::read_versioned(source)?),
+        })
+    }
+
+    fn cells(self, vocabulary: Vocabulary, text: &str) -> Result<Report, FormatError> {
+        let document = read_with(&vocabulary, |each| json_lines::read(text, each))?;
+        let (formatter, limits) =
+            (CellFormatter { vocabulary, names: &document.names }, BUDGET.start());
+        Ok(match (self.level, Causality::named(self.level)) {
+            (LINEARIZABLE, _) => lincheck::judge::judge(&document, &Cell, &formatter, &BUDGET),
+            ("sequential", _) => sequential::judge(&document, &Cell, &formatter, &BUDGET),
+            (_, Some(level)) => causal::judge(&document, None, level, &formatter, &limits),
+            (level, None) => {
+                let mut guarantees = Guarantee::ALL.to_vec();
+                guarantees.retain(|it| [it.name(), "session"].contains(&level));
+                assert!(!guarantees.is_empty(), "{level} is no level of cells");
+                session::judge(&document, None, &guarantees, &formatter, &limits)
+            }
+        })
+    }
+
+    fn transactions(self, history: &History) -> Report {
+        let level = Isolation::named(self.level).expect("a level of transactions");
+        // The strongest level allows no anomaly, so a legal history has none to list.
+        let listing = if self.level == STRICT { Listing::IfViolated } else { Listing::Always };
+        isolation::judge(history, level, listing, &BUDGET.start())
+            .unwrap_or_else(|ambiguous| undecided(ambiguous.to_string()))
+    }
+}
+
+fn undecided(reason: String) -> Report {
+    Report::new(Finding::Undecided { reason }, (0, 0), Duration::ZERO)
+}
+
+/// Returns the row of a verdict table that states the checker's verdict.
+pub(crate) fn row(part: &str, report: &Report) -> Row {
+    match &report.finding {
+        Finding::Legal(_) => {
+            let (operations, ms) = (grouped(report.operations as u64), report.elapsed.as_millis());
+            Row::new(part, Verdict::Holds, format!("{operations} operations checked in {ms} ms"))
+        }
+        Finding::Illegal { explanation, .. } => {
+            Row::new(part, Verdict::Violated, &explanation.summary)
+        }
+        Finding::Undecided { reason } => {
+            Row::new(part, Verdict::Void, format!("undecided: {reason}"))
+        }
+    }
+}
+
+/// Adapts the [`row`] of a history that the run's report does not draw. A violation names the file.
+/// A legal history is described by `detail`, and is void unless the clients did what it is to test.
+pub(crate) fn of_extra_history(row: Row, file: &Path, is_exercised: bool, detail: String) -> Row {
+    match row.verdict {
+        Verdict::Holds if is_exercised => Row { detail, ..row },
+        Verdict::Holds => Row { verdict: Verdict::Void, detail, ..row },
+        Verdict::Violated => {
+            Row { detail: format!("{}; see {}", row.detail, file.display()), ..row }
+        }
+        Verdict::Void => row,
+    }
+}
+
+/// Returns the invalid part of an illegal history, as a diagram and as text.
+pub(crate) fn counterexample(report: &Report) -> Option<String> {
+    let Finding::Illegal { explanation, .. } = &report.finding else { return None };
+    Some(format!("{}\n{}", explanation.picture, explanation.prose))
+}
+
+#[cfg(test)]
+mod tests;

@@ -21,12 +21,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, NODES, Setup};
 use crate::generator::Random;
-use crate::judge::{Judgement, judge};
+use crate::judge;
 use crate::nemesis::{Effect, Fault, FaultReport, catalog, inject_faults};
 use crate::recorder::Histories;
 use crate::schedule::{self, PlannedFault};
-use crate::verdict::{Row, Verdict, grouped};
-use crate::workload::Question;
+use crate::verdict::{Row, Verdict};
+use crate::workload::Kind;
 use attempted_writes::AttemptedWrites;
 use client::Client;
 pub use command::Arguments;
@@ -158,7 +158,7 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
     progress("starting three nodes for Dynamo mode");
     let mut cluster = plan.start().await?;
     let history = plan.directory.join("history-strong.jsonl");
-    let settings = std::iter::once((&history, Question::Items.settings()));
+    let settings = std::iter::once((&history, Kind::Item.property()));
     crate::archive::write_settings(&plan.directory, settings)?;
     let histories =
         Histories::create(std::slice::from_ref(&history)).context("cannot write the history")?;
@@ -223,14 +223,8 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
     }
     histories.of(0).finish().context("cannot write the history")?;
     if plan.workloads.contains(&Workload::Strong) {
-        let (verdict, detail) = match judge(&history, Question::Items)? {
-            Judgement::Legal { operations, .. } => {
-                (Verdict::Holds, format!("{} operations", grouped(operations as u64)))
-            }
-            Judgement::Illegal { summary, .. } => (Verdict::Violated, summary),
-            Judgement::Undecided { reason } => (Verdict::Void, reason),
-        };
-        rows.push(Row::new("strong: history is linearizable", verdict, detail));
+        let report = Kind::Item.property().judge(&history)?;
+        rows.push(judge::row("strong: history is linearizable", &report));
     }
     rows.extend(crate::run::nodes_row(cluster, &[]).await);
     rows.extend(plan.encrypted.then(|| crate::encryption::row(&plan.directory)));

@@ -31,12 +31,13 @@ pub mod nemesis;
 pub mod workload;
 
 mod encryption;
-pub mod judge;
+mod judge;
 mod validation;
 pub mod verdict;
 
 pub mod exec;
 pub mod kv;
+pub mod outcome;
 pub mod run;
 pub mod scenario;
 pub mod shrink;
@@ -52,3 +53,4 @@ pub mod archive;
 pub mod summary;
 
 pub mod command;
+pub mod programs;

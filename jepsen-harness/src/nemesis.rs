@@ -7,7 +7,6 @@
 pub mod catalog;
 mod clock_and_disk;
 mod corruption;
-#[doc(hidden)]
 pub mod data_loss;
 pub(crate) mod injection;
 mod lifecycle;
@@ -23,8 +22,6 @@ use tokio::time::Instant;
 use crate::cluster::Cluster;
 use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
-#[doc(hidden)]
-pub use catalog as catalogue;
 pub use catalog::{Fault, Nemesis};
 pub(crate) use lifecycle::effect_of as link_effect;
 
@@ -104,9 +101,6 @@ pub async fn inject_faults(
 ) -> Result<()> {
     injection::inject(cluster, histories, plan, start, progress, reports).await
 }
-
-// An alias for compatibility with version 0.1.0.
-pub use inject_faults as torment;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,5 @@
 //! The report of a run: one self-contained HTML file that starts with the verdict.
 
-#[doc(hidden)]
 pub mod availability;
 pub mod statistics;
 
@@ -14,7 +13,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::binaries::invocation;
 use crate::nemesis::{Effect, FaultReport};
-use crate::run::Outcome;
+use crate::outcome::Outcome;
 use crate::verdict::{Row, Verdict, grouped, overall};
 use availability::{Availability, WINDOW_SECONDS};
 use statistics::{
@@ -284,9 +283,9 @@ fn again(report: &Report<'_>) -> Markup {
             h2 { "Reproduce" }
             pre { (report.command) }
             @if let Some(outcome) = report.outcome {
-                @for played in &outcome.played {
-                    @let name = played.history.file_name().unwrap_or_default().to_string_lossy();
-                    pre { (invocation("lincheck")) " check " (played.kind.question().arguments()) " " (name) }
+                @for workload in &outcome.workloads {
+                    @let name = workload.history.file_name().unwrap_or_default().to_string_lossy();
+                    pre { (invocation("lincheck")) " check " (workload.claim.property.arguments()) " " (name) }
                 }
                 p class="sub" {
                     "Beside this file: the histories, " code { "node-N.log" } ", "
@@ -305,3 +304,6 @@ fn milliseconds(ns: u64) -> String {
         format!("{:.1} ms", float(ns) / 1e6)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::cluster::{
@@ -15,15 +14,14 @@ use crate::cluster::{
 };
 use crate::flight;
 use crate::generator::Random;
-use crate::history::Line;
-use crate::judge::{Judgement, judge};
-use crate::nemesis::{Effect, Fault, FaultReport, inject_faults};
+use crate::nemesis::{Fault, FaultReport, inject_faults};
+use crate::outcome::{Claim, Outcome, Recording, faults_row};
 use crate::recorder::Histories;
 use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
 use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
-use crate::verdict::{Row, Verdict, grouped, overall};
+use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::lists::Lists;
 use crate::workload::tokens::Tokens;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
@@ -59,66 +57,6 @@ pub struct Plan {
     pub faults_min: usize,
 }
 
-/// The results of a run.
-pub struct Outcome {
-    /// The verdict of each part.
-    pub rows: Vec<Row>,
-    /// The lines of all histories, sorted by time.
-    pub lines: Vec<Line>,
-    /// The report on each injected fault.
-    pub faults: Vec<FaultReport>,
-    /// The number of operations with each outcome.
-    pub counts: Counts,
-    /// The result of each workload.
-    pub played: Vec<Played>,
-}
-
-/// The result of one workload.
-#[derive(Clone, Debug)]
-pub struct Played {
-    /// The kind of workload.
-    pub kind: Kind,
-    /// The number of operations with each outcome.
-    pub counts: Counts,
-    /// The invalid part of the history, if it has one.
-    pub counterexample: Option<String>,
-    /// The file with the history.
-    pub history: PathBuf,
-}
-
-impl Outcome {
-    /// Returns the overall verdict of the run.
-    #[must_use]
-    pub fn verdict(&self) -> Verdict {
-        overall(&self.rows)
-    }
-
-    /// Returns the invalid parts of the histories, each with a headline.
-    #[must_use]
-    pub fn counterexamples(&self) -> Vec<(String, String)> {
-        let one = |played: &Played| {
-            let headline = format!("The invalid part of the history ({})", played.kind);
-            played.counterexample.clone().map(|drawing| (headline, drawing))
-        };
-        self.played.iter().filter_map(one).collect()
-    }
-}
-
-impl Outcome {
-    /// Returns the result of each workload as JSON.
-    #[must_use]
-    pub fn documents(&self) -> Value {
-        let one = |played: &Played| {
-            let Played { kind, counts, counterexample, history } = played;
-            json!({
-                "workload": kind.name(), "operations": counts, "history": history,
-                "counterexample": counterexample, "check": kind.question().arguments(),
-            })
-        };
-        self.played.iter().map(one).collect()
-    }
-}
-
 /// The size of each workload's range of process ids, which keeps the ids of different workloads
 /// distinct.
 const PROCESSES_PER_WORKLOAD: u64 = 10_000_000;
@@ -145,11 +83,9 @@ pub async fn run_scenario(
     progress: &dyn Fn(&str),
 ) -> Result<Outcome> {
     prepare(&plan.directory)?;
-    let paths: Vec<PathBuf> = plan.workloads.iter().map(|kind| history_path(plan, *kind)).collect();
-    let settings = plan.workloads.iter().map(|kind| kind.question().settings());
-    crate::archive::write_settings(&plan.directory, paths.iter().zip(settings))?;
-    let histories = Histories::create(&paths)
-        .with_context(|| format!("cannot write histories to {}", plan.directory.display()))?;
+    let claims = plan.workloads.iter().copied().map(claim).collect();
+    let recording = Recording::start(&plan.directory, claims)?;
+    let histories = &recording.histories;
 
     let mut cluster = if plan.endpoints.is_empty() {
         progress(&format!("starting {} nodes", scenario.nodes()));
@@ -175,14 +111,14 @@ pub async fn run_scenario(
 
     let mut random = Random::new(plan.seed);
     let planned = schedule::plan(&plan.faults, plan.load_time, cluster.size(), &mut random);
-    let mut workloads = start(plan, &prefix, &apis, &histories, &mut random);
+    let mut workloads = start(plan, &prefix, &apis, histories, &mut random);
     let lists = start_lists(plan, scenario, &apis)?;
     let tokens = start_tokens(plan, &apis).await?;
 
     let mut faults = Vec::new();
     let mut findings = Vec::new();
     let tell = || progress(&progress_of(&workloads));
-    let loaded = load(&mut cluster, &tell, &histories, &planned, plan, progress, &mut faults);
+    let loaded = load(&mut cluster, &tell, histories, &planned, plan, progress, &mut faults);
     let survived = loaded.await;
     for workload in &mut workloads {
         workload.stop().await?;
@@ -221,28 +157,17 @@ pub async fn run_scenario(
     }
 
     progress("checking the history");
-    let mut rows: Vec<Row> = workloads.iter().map(|one| operations_row(plan, one)).collect();
-    rows.push(faults_row(plan, &planned, &faults));
+    let operations = workloads.iter().map(|one| operations_row(plan, one)).enumerate();
+    let mut rows: Vec<Row> = operations.map(|(place, row)| recording.label(place, row)).collect();
+    rows.push(faults_row(&plan.faults, plan.faults_min, &planned, &faults));
     rows.extend(findings);
-    let mut outcome =
-        Outcome { rows, lines: Vec::new(), faults, counts: Counts::default(), played: Vec::new() };
-    for (place, (workload, history)) in workloads.iter().zip(paths).enumerate() {
-        let lines = histories.of(place).finish();
-        let lines = lines.with_context(|| format!("cannot write {}", history.display()))?;
-        outcome.rows.extend(complaints_row(plan, workload));
-        let judgement = judge(&history, workload.kind().question())?;
-        outcome.rows.push(history_row(plan, workload.kind(), &judgement));
-        let counterexample = match judgement {
-            Judgement::Illegal { explanation, .. } => Some(explanation),
-            Judgement::Legal { .. } | Judgement::Undecided { .. } => None,
-        };
-        let (kind, counts) = (workload.kind(), workload.counts());
-        outcome.counts = outcome.counts + counts;
-        outcome.played.push(Played { kind, counts, counterexample, history });
-        outcome.lines.extend(lines);
-    }
-    outcome.lines.sort_by_key(Line::time);
-    Ok(outcome)
+    let tally = |one: &Workload| (one.counts(), complaints_row(one).into_iter().collect());
+    recording.finish(rows, faults, workloads.iter().map(tally))
+}
+
+/// Returns what a run is to show about a workload.
+pub(crate) fn claim(kind: Kind) -> Claim {
+    Claim { name: kind.name(), property: kind.property(), promise: kind.promise().to_owned() }
 }
 
 /// Returns the lines that a scenario adds to each node's configuration.
@@ -300,20 +225,6 @@ fn prefix(plan: &Plan) -> String {
     }
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("{}-", since.as_millis())
-}
-
-/// Returns the path of a workload's history file.
-fn history_path(plan: &Plan, kind: Kind) -> PathBuf {
-    if plan.workloads.len() == 1 {
-        return plan.directory.join("history.jsonl");
-    }
-    plan.directory.join(format!("history-{kind}.jsonl"))
-}
-
-/// Returns the name of a verdict row about one workload, prefixed with the workload if the run has
-/// several.
-fn part(plan: &Plan, kind: Kind, name: &str) -> String {
-    if plan.workloads.len() == 1 { name.to_owned() } else { format!("{kind}: {name}") }
 }
 
 /// Starts every workload with its share of the clients and of the rate.
@@ -500,119 +411,13 @@ fn operations_row(plan: &Plan, workload: &Workload) -> Row {
         detail = format!("{detail}; at least {} wanted", grouped(least));
     }
     let verdict = if enough { Verdict::Holds } else { Verdict::Void };
-    Row::new(part(plan, kind, "operations"), verdict, detail)
+    Row::new("operations", verdict, detail)
 }
 
 /// Returns a row for the violations that the workload detected by itself, without the history
 /// checker.
-fn complaints_row(plan: &Plan, workload: &Workload) -> Option<Row> {
+fn complaints_row(workload: &Workload) -> Option<Row> {
     let complaints = workload.complaints();
-    if complaints.is_empty() {
-        return None;
-    }
-    let part = part(plan, workload.kind(), "what is read adds up");
-    Some(Row::new(part, Verdict::Violated, complaints.join("; ")))
-}
-
-fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> Row {
-    faults_verdict(&plan.faults, plan.faults_min, planned, faults)
-}
-
-/// Returns a row that says whether at least `least` faults were injected, and whether each had an
-/// effect.
-pub(crate) fn faults_verdict(
-    wanted: &[Fault],
-    least: usize,
-    planned: &[PlannedFault],
-    faults: &[FaultReport],
-) -> Row {
-    const PART: &str = "faults had an effect";
-    if wanted.is_empty() {
-        return Row::new(PART, Verdict::Holds, "none was asked for");
-    }
-    let idle: Vec<String> = faults
-        .iter()
-        .filter_map(|fault| match &fault.effect {
-            Effect::None(text) => Some(format!("{}: {text}", fault.title())),
-            Effect::Measured(_) => None,
-        })
-        .collect();
-    if !idle.is_empty() {
-        return Row::new(PART, Verdict::Void, format!("without effect: {}", idle.join("; ")));
-    }
-    let titles: Vec<String> = faults.iter().map(FaultReport::title).collect();
-    let mut detail = format!("{} of {}: {}", faults.len(), planned.len(), titles.join(", "));
-    let spared: Vec<String> = wanted
-        .iter()
-        .map(Fault::to_string)
-        .filter(|name| faults.iter().all(|fault| fault.kind != *name))
-        .collect();
-    if !spared.is_empty() {
-        detail = format!("{detail}; never injected: {}", spared.join(", "));
-    }
-    if faults.len() < least {
-        let detail = format!("{detail}; at least {least} wanted");
-        return Row::new(PART, Verdict::Void, detail);
-    }
-    Row::new(PART, Verdict::Holds, detail)
-}
-
-fn history_row(plan: &Plan, kind: Kind, judgement: &Judgement) -> Row {
-    let part = part(plan, kind, kind.question().promise());
-    match judgement {
-        Judgement::Legal { operations, took } => {
-            let operations = grouped(*operations as u64);
-            let detail = format!("{operations} operations checked in {} ms", took.as_millis());
-            Row::new(part, Verdict::Holds, detail)
-        }
-        Judgement::Illegal { summary, .. } => Row::new(part, Verdict::Violated, summary.clone()),
-        Judgement::Undecided { reason } => {
-            Row::new(part, Verdict::Void, format!("undecided: {reason}"))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn row(wanted: &str, injected: &[&str]) -> Row {
-        let faults = crate::nemesis::catalog::faults(wanted).unwrap();
-        let plan = Plan {
-            server: "ringleader".into(),
-            directory: "out".into(),
-            load_time: Duration::from_secs(8),
-            reads: Reads::Lease,
-            faults_min: faults.len(),
-            faults,
-            seed: 1,
-            load: Load { clients: 1, rate: 1, timeout: Duration::from_secs(1) },
-            workloads: vec![Kind::Item],
-            target: Target::Dynamo,
-            size: Size { keys: 1, operations_per_key: 1 },
-            endpoints: Vec::new(),
-        };
-        let report = |kind: &&str| FaultReport {
-            kind: (*kind).into(),
-            node: None,
-            start_ns: 0,
-            struck_ns: 0,
-            end_ns: 1,
-            recovered_ns: 2,
-            effect: Effect::Measured("measured".into()),
-        };
-        faults_row(&plan, &[], &injected.iter().map(report).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn a_fault_that_was_never_injected_voids_the_run_and_is_named() {
-        let injected = ["kill", "pause+delay", "mute"];
-        assert_eq!(row("kill,pause+delay,mute", &injected).verdict, Verdict::Holds);
-        let void = row("kill,pause+delay,mute", &injected[..1]);
-        assert_eq!(void.verdict, Verdict::Void);
-        let expected = "never injected: pause+delay, mute; at least 3 wanted";
-        assert!(void.detail.ends_with(expected), "{}", void.detail);
-        assert_eq!(row("kill", &[]).verdict, Verdict::Void);
-        assert_eq!(row("none", &[]).verdict, Verdict::Holds);
-    }
+    let row = || Row::new("what is read adds up", Verdict::Violated, complaints.join("; "));
+    (!complaints.is_empty()).then(row)
 }

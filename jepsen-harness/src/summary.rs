@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
+use crate::outcome::Outcome;
 use crate::report::statistics::{
     float, longest_silence_ns, next_write_ms, percentile, windows, writes_again_ns,
 };
-use crate::run::Outcome;
 use crate::verdict::grouped;
 use crate::workload::Counts;
 
@@ -130,7 +130,7 @@ mod tests {
             lines: Vec::new(),
             faults: vec![fault(recovered_ms)],
             counts: Counts { acknowledged: 999, failed: 0, unknown: 1 },
-            played: Vec::new(),
+            workloads: Vec::new(),
         };
         let mut summary = Summary::default();
         for recovered_ms in [60, 90, 70] {

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
-use lincheck::junit::{Case, Child, Suite};
+use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde::Serialize;
 
 /// The result of one check of a run, ordered by severity.
@@ -97,23 +97,25 @@ pub fn table(rows: &[Row]) -> String {
 /// Formats the rows as a JUnit document. A void row becomes an error, because a skipped test would
 /// count as a pass.
 #[must_use]
-pub fn junit(suite: &str, rows: &[Row]) -> String {
+pub fn junit(name: &str, rows: &[Row]) -> String {
     let case = |row: &Row| {
-        let (text, attributes) = (row.detail.clone(), vec![("name", row.part.clone())]);
-        let child = match row.verdict {
-            Verdict::Holds => Child::output(text),
-            Verdict::Violated => Child::failure(Vec::new(), text),
-            Verdict::Void => Child::error(vec![("type", "void".to_owned())], text),
-        };
-        Case { attributes, children: vec![child] }
+        let mut case = TestCase::new(&row.part, TestCaseStatus::success());
+        match row.verdict {
+            Verdict::Holds => case.system_out = Some(row.detail.as_str().into()),
+            Verdict::Violated => case.status = TestCaseStatus::non_success(NonSuccessKind::Failure),
+            Verdict::Void => {
+                case.status = TestCaseStatus::non_success(NonSuccessKind::Error);
+                case.status.set_type("void");
+            }
+        }
+        case.status.set_description(&row.detail);
+        case
     };
-    Suite {
-        name: suite,
-        cases: rows.iter().map(case).collect(),
-        counts_skipped: true,
-        output: None,
-    }
-    .to_string()
+    let (mut document, mut suite) = (quick_junit::Report::new(name), TestSuite::new(name));
+    suite.add_test_cases(rows.iter().map(case));
+    let xml = document.add_test_suite(suite).to_string().expect("writing to memory cannot fail");
+    // XML cannot hold these two characters, and the library leaves them in.
+    xml.replace(['\u{fffe}', '\u{ffff}'], "")
 }
 
 /// Formats a number with commas as thousands separators.
@@ -165,9 +167,10 @@ mod tests {
 
     #[test]
     fn junit_counts_and_escapes() {
-        let text = junit("verify", &[Row::new("a<b", Verdict::Violated, "x & \u{1b}y")]);
-        assert!(text.contains("tests=\"1\" failures=\"1\" skipped=\"0\""), "{text}");
-        assert!(text.contains("name=\"a&lt;b\"><failure>x &amp; y</failure>"), "{text}");
+        let text = junit("verify", &[Row::new("a<b", Verdict::Violated, "x & \u{1}\u{ffff}y")]);
+        assert!(text.contains("tests=\"1\" skipped=\"0\" failures=\"1\""), "{text}");
+        assert!(text.contains("name=\"a&lt;b\">"), "{text}");
+        assert!(text.contains("<failure>x &amp; y</failure>"), "{text}");
     }
 
     #[test]

@@ -32,7 +32,7 @@ use crate::verdict::Row;
 use changes::Audit;
 use dynamo::Answered;
 pub use etcd::EtcdReads;
-pub use kind::{Kind, Question};
+pub use kind::Kind;
 use script::Script;
 pub use script::Size;
 

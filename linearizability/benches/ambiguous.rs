@@ -18,8 +18,10 @@ use generator::{Mix, Shape, generate};
 use lincheck::{Budget, Cell, CellAction, Operation, Token, Verdict, check_and_count};
 use stopwatch::{cpu, milliseconds};
 
-#[path = "../tests/generator/mod.rs"]
+#[path = "../src/tests/generator.rs"]
 mod generator;
+#[path = "../src/tests/random.rs"]
+mod random;
 mod stopwatch;
 
 fn main() {

@@ -2,7 +2,7 @@
 //!
 //! Workload: the histories that are named as arguments, in any format, of compare-and-set registers
 //! or of strings. `benches/porcupine/main.go` runs the same measurement with Porcupine. The results
-//! marked *whole* check a history of strings as one object with all keys (`tests/store`).
+//! marked *whole* check a history of strings as one object with all keys (`src/tests/store.rs`).
 //!
 //! The result is the CPU time of one thread, the minimum of eleven runs, not including reading the
 //! file. Run `cargo bench -p ringleader-lincheck --bench files -- *.jsonl`.
@@ -17,7 +17,7 @@ use stopwatch::{least_of, milliseconds};
 use store::store;
 
 mod stopwatch;
-#[path = "../tests/store/mod.rs"]
+#[path = "../src/tests/store.rs"]
 mod store;
 
 /// The step limit for each key. A history that needs more is undecided.

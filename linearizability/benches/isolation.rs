@@ -5,12 +5,14 @@
 //! single run, including the replay of the order. Run
 //! `cargo bench -p ringleader-lincheck --bench isolation -- 1000000`.
 
-use lincheck::ResourceLimits;
+use lincheck::Budget;
 use lincheck::format::Format;
 use lincheck::levels::isolation::{History, Isolation, Listing, Objects, judge};
 use stopwatch::cpu;
 
-#[path = "../tests/snapshot_store/mod.rs"]
+#[path = "../src/tests/random.rs"]
+mod random;
+#[path = "../src/tests/snapshot_store.rs"]
 mod snapshot_store;
 mod stopwatch;
 
@@ -29,8 +31,8 @@ fn main() {
         );
         for name in ["snapshot-isolation", "strong-snapshot-isolation", "serializable"] {
             let (level, start) = (Isolation::named(name).expect("a level"), cpu());
-            let report = judge(&history, level, Listing::IfViolated, &ResourceLimits::ENDLESS);
-            let verdict = report.expect("distinct values").judgement.finding.name();
+            let report = judge(&history, level, Listing::IfViolated, &Budget::unlimited().start());
+            let verdict = report.expect("distinct values").finding.name();
             println!("  {name}: {verdict} in {:.2?}", cpu().saturating_sub(start));
         }
     }

@@ -9,15 +9,18 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use generator::{Mix, Random, Shape, generate};
+use generator::{Mix, Shape, generate};
 use hard::{exponential, stale};
 use lincheck::{Budget, Cell, Token, Verdict, check};
+use random::Random;
 use rustix::time::{ClockId, clock_gettime};
 
-#[path = "../tests/generator/mod.rs"]
+#[path = "../src/tests/generator.rs"]
 mod generator;
-#[path = "../tests/hard/mod.rs"]
+#[path = "../src/tests/hard.rs"]
 mod hard;
+#[path = "../src/tests/random.rs"]
+mod random;
 
 const SEEDS: u64 = 100;
 
@@ -38,7 +41,7 @@ fn main() {
                 bursts: false,
             };
             let mut history = generate(&shape, seed);
-            history.extend(exponential(5_000, 40, &mut Random(seed)));
+            history.extend(exponential(5_000, 40, &mut Random::new(seed)));
             history.extend(stale(9_000, 60));
             let start = cpu();
             let verdict = check(&history, &Cell, &Budget::unlimited().with_threads(threads));

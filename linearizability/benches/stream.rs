@@ -11,10 +11,12 @@
 //! an argument.
 
 use lincheck::history::Event;
-use lincheck::random::Random;
 use lincheck::{Cell, CellAction, Stream, StreamVerdict, Token};
+use random::Random;
 use stopwatch::cpu;
 
+#[path = "../src/tests/random.rs"]
+mod random;
 mod stopwatch;
 
 /// A run of clients against perfect registers.
@@ -73,7 +75,7 @@ fn main() {
         [(10, None, 0), (10, Some(5), 0), (100, None, 0), (10, None, 10), (10, Some(5), 10)]
     {
         let run = || Run {
-            random: Random(7),
+            random: Random::new(7),
             cells: [None; 10],
             open: vec![None; clients],
             processes: (0..clients as u64).collect(),

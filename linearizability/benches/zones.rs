@@ -16,8 +16,10 @@ use lincheck::{
 };
 use stopwatch::{least_of, milliseconds};
 
-#[path = "../tests/generator/mod.rs"]
+#[path = "../src/tests/generator.rs"]
 mod generator;
+#[path = "../src/tests/random.rs"]
+mod random;
 mod stopwatch;
 
 fn main() {

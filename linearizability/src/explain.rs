@@ -9,10 +9,10 @@ use crate::erased::{
 };
 use crate::format::{Fault, Vocabulary};
 use crate::history::Operation;
-use crate::judge::Finding;
 use crate::model::Model;
 use crate::models::cell::{Cell, CellAction, CellCall, CellValue, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
+use crate::report::{Explanation, Finding};
 use crate::shrink::Counterexample;
 use crate::token::Names;
 
@@ -25,12 +25,6 @@ mod states;
 pub(crate) use lanes::draw;
 pub use objects::ObjectFormatter;
 use prose::{Prose, Whole};
-
-#[doc(hidden)]
-pub use self::{
-    CellFormatter as CellSpeech, KeyValueFormatter as KeyValueSpeech, ModelFormatter as Speech,
-    ObjectFormatter as ObjectSpeech,
-};
 
 /// Formats a model's operations, states and keys for explanations.
 pub trait ModelFormatter<M: Model> {
@@ -171,17 +165,6 @@ impl ModelFormatter<KeyValue> for KeyValueFormatter<'_> {
     fn key(&self, key: &crate::Token) -> String {
         self.names.show(*key).to_string()
     }
-}
-
-/// A human-readable explanation of a counterexample.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Explanation {
-    /// One sentence that says which operation is impossible.
-    pub summary: String,
-    /// The full explanation, on several lines.
-    pub prose: String,
-    /// A text diagram with one lane for each process.
-    pub picture: String,
 }
 
 impl Explanation {

@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 use crate::format::Vocabulary;
 use crate::history::Operation;
 use crate::models::cell::{CellAction, CellCall, CellValue, Condition, PutIfOutcome};
-use crate::random::Random;
 use crate::token::Token;
 
 /// The parameters of a generated history.
@@ -77,7 +79,7 @@ const PAUSE_MAX: u64 = 50;
 #[must_use]
 pub fn generate(shape: &Shape) -> Vec<Operation<CellAction>> {
     assert!(shape.clients > 0 && shape.keys > 0 && shape.values != Some(0), "{shape:?}");
-    let mut random = Random(shape.seed);
+    let mut random = SplitMix64::seed_from_u64(shape.seed);
     let mut plans = plan(shape, &mut random);
     plans.sort_by_key(|plan| plan.point);
     let mut cells: BTreeMap<Token, Token> = BTreeMap::new();
@@ -90,7 +92,18 @@ pub fn generate(shape: &Shape) -> Vec<Operation<CellAction>> {
     operations
 }
 
-fn plan(shape: &Shape, random: &mut Random) -> Vec<Plan> {
+/// Draws a number below `bound`. A seed's history must not change, so the reduction is fixed here.
+fn below(random: &mut SplitMix64, bound: u64) -> u64 {
+    random.next_u64() % bound
+}
+
+/// Draws a number in `0.0..1.0`.
+#[expect(clippy::cast_precision_loss, reason = "53 bits are exact")]
+fn fraction(random: &mut SplitMix64) -> f64 {
+    (random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
+}
+
+fn plan(shape: &Shape, random: &mut SplitMix64) -> Vec<Plan> {
     // The clients, ordered by the time at which they become free and then by number. The first one
     // invokes the next operation.
     let mut free: std::collections::BTreeSet<(u64, u64)> =
@@ -98,21 +111,21 @@ fn plan(shape: &Shape, random: &mut Random) -> Vec<Plan> {
     let mut plans = Vec::with_capacity(shape.operations);
     for number in 1..=shape.operations as u64 {
         let (free_at, process) = free.pop_first().expect("there is a client");
-        let invoked = free_at + 1 + random.below(PAUSE_MAX);
-        let length = 1 + random.below(LENGTH_MAX);
-        let point = invoked + random.below(length);
-        let value = shape.values.map_or(number, |values| random.below(u64::from(values)));
-        let unknown = random.chance(shape.unknown);
+        let invoked = free_at + 1 + below(random, PAUSE_MAX);
+        let length = 1 + below(random, LENGTH_MAX);
+        let point = invoked + below(random, length);
+        let value = shape.values.map_or(number, |values| below(random, u64::from(values)));
+        let unknown = fraction(random) < shape.unknown;
         plans.push(Plan {
             process,
             invoked,
             point,
             returned: invoked + length,
-            key: Token::from(random.below(u64::from(shape.keys)).cast_signed()),
-            kind: random.below(100),
+            key: Token::from(below(random, u64::from(shape.keys)).cast_signed()),
+            kind: below(random, 100),
             value: Token::from(value.cast_signed()),
             unknown,
-            happens: !unknown || random.below(2) == 0,
+            happens: !unknown || below(random, 2) == 0,
         });
         free.insert((invoked + length, process));
     }
@@ -174,7 +187,7 @@ pub fn plant(
     violation: Violation,
     seed: u64,
 ) -> Option<Generated> {
-    let mut random = Random(seed ^ 0xBAD);
+    let mut random = SplitMix64::seed_from_u64(seed ^ 0xBAD);
     let reads: Vec<usize> = (0..operations.len())
         .filter(|at| {
             let read = &operations[*at];
@@ -186,7 +199,7 @@ pub fn plant(
         by_key.entry(operation.action.key).or_default().push(at);
     }
     // Start at a random read and not at the first one, because a stale read needs earlier writes.
-    let start = usize::try_from(random.below(reads.len().max(1) as u64)).unwrap_or(0);
+    let start = usize::try_from(below(&mut random, reads.len().max(1) as u64)).unwrap_or(0);
     for read in reads[start..].iter().chain(reads[..start].iter().rev()).copied() {
         let of_key = &by_key[&operations[read].action.key];
         let value = candidates(&operations, of_key, read, violation)

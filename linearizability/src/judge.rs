@@ -4,81 +4,17 @@
 
 use std::time::{Duration, Instant};
 
-use crate::checker::{Budget, Cost, Verdict, check_and_count};
+use crate::checker::{Budget, Verdict, check};
 use crate::erased::{self, Formatted, Typed};
-use crate::explain::{Explanation, ModelFormatter, explain_in, list};
+use crate::explain::{ModelFormatter, explain_in, list};
 use crate::format::Document;
-use crate::history::Operation;
 use crate::model::Model;
 use crate::replay::{Perform, opening, replay_on};
-use crate::search::Shortage;
-use crate::shrink::{Counterexample, shrink};
+use crate::report::{Explanation, Finding, Report};
+use crate::shrink::shrink;
 
 /// The time limit for shrinking a counterexample.
 const SHRINK_TIME: Duration = Duration::from_secs(5);
-
-/// A verdict, and what supports it.
-#[derive(Clone, Debug)]
-pub struct Judgement {
-    /// Legal, illegal or undecided.
-    pub finding: Finding,
-    /// The number of operations in the history.
-    pub operations: usize,
-    /// The number of operations whose outcome is unknown.
-    pub unknown: usize,
-    /// The time taken to reach the verdict, not including the shrinking of a counterexample.
-    pub elapsed: Duration,
-    /// The resources that were used to reach the verdict.
-    pub cost: Cost,
-}
-
-/// The outcome of a check, with its evidence.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Finding {
-    /// The history is legal. Holds the positions of the operations in an order that explains all
-    /// results, and that has been verified by replaying it.
-    Legal(Vec<usize>),
-    /// The history is illegal, as a counterexample shows.
-    Illegal {
-        /// The key on which the violation occurs.
-        key: String,
-        /// The line of the first operation on that key that cannot be linearized.
-        first_line: usize,
-        /// A small set of operations that is illegal by itself.
-        counterexample: Counterexample,
-        /// The operations of the counterexample as text, one per line.
-        listing: String,
-        /// An explanation of why the counterexample is illegal.
-        explanation: Explanation,
-    },
-    /// The budget ran out.
-    Undecided {
-        /// A message that says which resource ran out, and where.
-        reason: String,
-    },
-}
-
-impl Finding {
-    /// `legal`, `illegal` or `undecided`.
-    #[must_use]
-    pub const fn name(&self) -> &'static str {
-        match self {
-            Self::Legal(_) => "legal",
-            Self::Illegal { .. } => "illegal",
-            Self::Undecided { .. } => "undecided",
-        }
-    }
-}
-
-impl Judgement {
-    /// Creates an undecided judgment for a check that ran out of a resource after `elapsed`.
-    #[must_use]
-    pub fn given_up<A>(history: &[Operation<A>], elapsed: Duration, shortage: Shortage) -> Self {
-        let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-        let finding = Finding::Undecided { reason: format!("{shortage} ran out") };
-        Self { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
-    }
-}
 
 /// Decides a history and collects the evidence.
 ///
@@ -91,13 +27,13 @@ pub fn judge<M: Model>(
     model: &M,
     formatter: &impl ModelFormatter<M>,
     budget: &Budget,
-) -> Judgement
+) -> Report
 where
     M::Action: Perform,
 {
     let history = &document.operations;
     let start = Instant::now();
-    let (verdict, cost) = check_and_count(history, model, budget);
+    let verdict = check(history, model, budget);
     let elapsed = start.elapsed();
     let line = |position: usize| history[position].index;
     let finding = match verdict {
@@ -146,6 +82,5 @@ where
             ),
         },
     };
-    let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-    Judgement { finding, operations: history.len(), unknown, elapsed, cost }
+    Report::on(history, finding, elapsed)
 }

@@ -75,6 +75,8 @@ pub mod shrink;
 
 pub mod explain;
 
+mod report;
+
 pub mod judge;
 
 pub mod ambiguity;
@@ -83,24 +85,23 @@ pub mod generate;
 
 pub mod page;
 
-// The workspace shares these two modules. They are not part of the public API.
-#[doc(hidden)]
-pub mod junit;
-#[doc(hidden)]
-pub mod random;
+#[cfg(test)]
+mod tests;
+
+// The tests share some modules with the benches, which know the crate by this name.
+#[cfg(test)]
+extern crate self as lincheck;
 
 pub use checker::{
     Budget, Cost, Illegal, Legal, Ruling, Undecided, Verdict, check, check_and_count,
     check_by_search, check_by_zones, check_quickly, decide,
 };
 pub use history::Operation;
-pub use limits::{MemoryLimit, ResourceLimits};
+pub use limits::ResourceLimits;
 pub use model::{Access, Model, Nature, Quotient};
 pub use models::cell::{Cell, CellAction, CellCall, Condition, PutIfOutcome};
 pub use models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
+pub use report::{Anomaly, Dependency, Explanation, Finding, Report};
 pub use search::{Rules, Shortage};
 pub use stream::{Stream, StreamLoad, StreamVerdict};
 pub use token::{Names, Token};
-
-#[doc(hidden)]
-pub use limits::{self as patience, Patience};

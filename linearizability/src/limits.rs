@@ -1,42 +1,40 @@
-//! Resource limits for the parts of a check that are not a search: reading a file, and the levels that
-//! take linear time. A search counts its own memory against a [`Budget`](crate::Budget).
+//! A running [`Budget`], for the parts of a check that are not a search: reading a file, and the levels
+//! that take linear time. A search counts its own steps and memory.
 
 use std::time::{Duration, Instant};
 
+use crate::checker::Budget;
 use crate::search::Shortage;
 
 /// The number of entries or operations between two checks of the time and memory limits.
 const STRIDE: usize = 1 << 10;
 
-/// A limit on the memory of the process, with a function that measures the current use.
-#[derive(Clone, Copy, Debug)]
-pub struct MemoryLimit {
-    /// The limit, in bytes.
-    pub most: u64,
-    /// Returns the number of bytes that are currently in use.
-    pub held: fn() -> u64,
-}
-
-#[doc(hidden)]
-pub use ResourceLimits as Patience;
-
-/// Resource limits: a deadline and a memory limit, either of which may be missing.
+/// A [`Budget`] whose clock is running.
 #[derive(Clone, Copy, Debug)]
 pub struct ResourceLimits {
     deadline: Option<Instant>,
-    memory: Option<MemoryLimit>,
+    /// The limit in bytes, and a function that returns how many are in use.
+    memory: Option<(u64, fn() -> u64)>,
+}
+
+impl Budget {
+    /// Starts the clock. Without a way to measure the memory in use, the limits refuse only work
+    /// that is known in advance to need more than [`memory`](Self::memory).
+    #[must_use]
+    pub fn start(&self) -> ResourceLimits {
+        self.start_measuring(|| 0)
+    }
+
+    /// Starts the clock, and applies [`memory`](Self::memory) to the bytes that `held` reports, such
+    /// as those of the whole process.
+    #[must_use]
+    pub fn start_measuring(&self, held: fn() -> u64) -> ResourceLimits {
+        let deadline = self.time.and_then(|time| Instant::now().checked_add(time));
+        ResourceLimits { deadline, memory: self.memory.map(|most| (most, held)) }
+    }
 }
 
 impl ResourceLimits {
-    /// No time limit and no memory limit.
-    pub const ENDLESS: Self = Self { deadline: None, memory: None };
-
-    /// Creates limits that expire `time` from now, with the given memory limit.
-    #[must_use]
-    pub fn new(time: Option<Duration>, memory: Option<MemoryLimit>) -> Self {
-        Self { deadline: time.and_then(|time| Instant::now().checked_add(time)), memory }
-    }
-
     /// Returns the remaining time, or `None` if there is no time limit.
     #[must_use]
     pub fn left(&self) -> Option<Duration> {
@@ -46,7 +44,7 @@ impl ResourceLimits {
     /// Returns the remaining memory in bytes, or `None` if there is no memory limit.
     #[must_use]
     pub fn bytes_left(&self) -> Option<u64> {
-        self.memory.map(|memory| memory.most.saturating_sub((memory.held)()))
+        self.memory.map(|(most, held)| most.saturating_sub(held()))
     }
 
     /// Checks the limits, and also that another `bytes` bytes would fit in memory.

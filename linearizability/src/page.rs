@@ -7,16 +7,13 @@ mod cycle;
 mod orders;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::{Value, json};
 
-use crate::explain::ModelFormatter;
-use crate::format::{Document, Fault};
+use crate::format::Fault;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
-use crate::levels::isolation::{Anomaly, Isolation};
-use crate::model::Model;
+use crate::report::{Anomaly, Finding, Report};
 
 pub use orders::Order;
 
@@ -56,38 +53,11 @@ pub struct Page {
     pub orders: Vec<Order>,
 }
 
-/// Additional content for rendering a [`Page`].
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Details {
-    /// The line of the failing operation. If no marked operation has this line, the marked
-    /// operation that returned last is shown as failing.
-    pub failing_line: Option<usize>,
-    /// Remarks on the verdict.
-    pub notes: Vec<String>,
-    /// The anomalies of transactions.
-    pub anomalies: Vec<Anomaly>,
-    /// The levels that the anomalies rule out.
-    pub ruled_out: Vec<Isolation>,
-}
-
-impl Details {
-    /// Returns the details that can be derived from a judgment alone.
-    #[must_use]
-    pub fn of(judgement: &Judgement) -> Self {
-        let failing_line = match judgement.finding {
-            Finding::Illegal { first_line, .. } => Some(first_line),
-            Finding::Legal(_) | Finding::Undecided { .. } => None,
-        };
-        Self { failing_line, ..Self::default() }
-    }
-}
-
 impl Page {
     /// A page without orders.
     #[must_use]
-    pub fn new(title: String, verdict: String, judgement: &Judgement, faults: &[Fault]) -> Self {
-        let (story, marked) = match &judgement.finding {
+    pub fn new(title: String, verdict: String, report: &Report, faults: &[Fault]) -> Self {
+        let (story, marked) = match &report.finding {
             Finding::Legal(_) => (String::new(), Vec::new()),
             Finding::Undecided { reason } => (reason.clone(), Vec::new()),
             Finding::Illegal { counterexample, listing, explanation, .. } => (
@@ -115,93 +85,70 @@ impl Page {
         self
     }
 
-    /// Builds the complete page for a history that was checked for linearizability or sequential
-    /// consistency.
+    /// Renders the page as HTML, with the remarks and anomalies of `report`.
     #[must_use]
-    pub fn of<M: Model>(
-        title: String,
-        verdict: String,
-        judgement: &Judgement,
-        document: &Document<M::Action>,
-        model: &M,
-        formatter: &impl ModelFormatter<M>,
-    ) -> Self {
-        let history = &document.operations;
-        let mut page = Self::new(title, verdict, judgement, &document.faults)
-            .with_bars(history, |it| (formatter.key(&model.key(&it.action)), formatter.action(it)));
-        page.orders = Order::all(judgement, history, model, formatter);
-        page
-    }
-
-    /// Renders the page as HTML.
-    #[must_use]
-    pub fn render(&self) -> String {
-        self.render_with(&Details::default())
-    }
-
-    /// Renders the page as HTML, including `details`.
-    #[must_use]
-    pub fn render_with(&self, details: &Details) -> String {
-        let mut html = String::from("<!DOCTYPE html>\n<html lang=\"en\"><head>\n");
-        let title = escape(&self.title);
-        let _ = writeln!(html, "<meta charset=\"utf-8\"><title>{title}: lincheck</title>");
-        html.push_str("<meta name=\"viewport\" content=\"width=device-width\">\n");
-        let _ = writeln!(html, "<style>\n{}</style></head><body>", include_str!("page/page.css"));
-        let _ =
-            writeln!(html, "<h1>{title}</h1>\n<p class=\"verdict\">{}</p>", escape(&self.verdict));
+    pub fn render(&self, report: &Report) -> String {
         let (summary, story) = self.story.split_once("\n\n").unwrap_or((&self.story, ""));
-        let summary = if details.anomalies.is_empty() { summary } else { "" };
-        let levels: Vec<&str> = details.ruled_out.iter().map(|level| level.name()).collect();
-        let levels = (!levels.is_empty()).then(|| format!("Rules out: {}.", levels.join(", ")));
-        let notes = details.notes.iter().map(|note| format!("Note: {note}."));
-        let remarks = [summary.to_owned()].into_iter().chain(levels).chain(notes);
-        for remark in remarks.filter(|it| !it.is_empty()) {
-            let _ = writeln!(html, "<p class=\"note\">{}</p>", escape(&remark));
-        }
         // The anomaly that decides the verdict comes before the timeline, the others after it.
-        let (worst, others) = details.anomalies.split_at(details.anomalies.len().min(1));
-        for anomaly in worst {
-            self.anomaly(anomaly, &mut html);
-        }
-        html.push_str(include_str!("page/page.html"));
-        if !story.is_empty() && worst.is_empty() {
-            let _ = writeln!(
-                html,
-                "<h2>Explanation</h2>\n<pre class=\"story\">{}</pre>",
-                escape(story)
-            );
-        }
-        for anomaly in others {
-            self.anomaly(anomaly, &mut html);
-        }
+        let (worst, others) = report.anomalies.split_at(report.anomalies.len().min(1));
+        let failing_line = match report.finding {
+            Finding::Illegal { first_line, .. } => Some(first_line),
+            Finding::Legal(_) | Finding::Undecided { .. } => None,
+        };
         // Escape `<`, so that no text from the history can close the script element.
-        let data = self.data(details.failing_line).to_string().replace('<', "\\u003c");
-        let _ = writeln!(html, "<script type=\"application/json\" id=\"data\">{data}</script>");
-        let _ =
-            writeln!(html, "<script>\n{}</script>\n</body></html>", include_str!("page/page.js"));
-        html
+        let data = self.data(failing_line).to_string().replace('<', "\\u003c");
+        let page = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    title { (self.title) ": lincheck" }
+                    meta name="viewport" content="width=device-width";
+                    style { (PreEscaped(include_str!("page/page.css"))) }
+                }
+                body {
+                    h1 { (self.title) }
+                    p.verdict { (self.verdict) }
+                    @if worst.is_empty() && !summary.is_empty() { p.note { (summary) } }
+                    @if !report.ruled_out.is_empty() {
+                        p.note { "Rules out: " (report.ruled_out.join(", ")) "." }
+                    }
+                    @for note in report.warning.iter().chain(&report.notes) {
+                        p.note { "Note: " (note) "." }
+                    }
+                    @for anomaly in worst { (self.anomaly(anomaly)) }
+                    (PreEscaped(include_str!("page/page.html")))
+                    @if worst.is_empty() && !story.is_empty() {
+                        h2 { "Explanation" }
+                        pre.story { (story) }
+                    }
+                    @for anomaly in others { (self.anomaly(anomaly)) }
+                    script type="application/json" id="data" { (PreEscaped(data)) }
+                    script { (PreEscaped(include_str!("page/page.js"))) }
+                }
+            }
+        };
+        page.into_string()
     }
 
-    fn anomaly(&self, anomaly: &Anomaly, html: &mut String) {
-        let _ = writeln!(html, "<h2>{}</h2>", escape(&anomaly.summary));
-        let mut story = String::new();
-        if !anomaly.cycle.is_empty() {
-            html.push_str(&cycle::draw(anomaly, &self.bars));
-            html.push_str(
-                "<p class=\"hint\">An arrow points to the transaction that must come later. ww: it \
-                 wrote a later version. wr: it read the write. rw: it wrote a later version than was \
-                 read. process, realtime: it began after the other had returned.</p>\n",
-            );
+    fn anomaly(&self, anomaly: &Anomaly) -> Markup {
+        html! {
+            h2 { (anomaly.summary) }
+            @if !anomaly.cycle.is_empty() {
+                (PreEscaped(cycle::draw(anomaly, &self.bars)))
+                p.hint {
+                    "An arrow points to the transaction that must come later. ww: it wrote a later "
+                    "version. wr: it read the write. rw: it wrote a later version than was read. "
+                    "process, realtime: it began after the other had returned."
+                }
+            }
+            pre.story {
+                @for bar in anomaly.transactions.iter().filter_map(|at| self.bars.get(*at)) {
+                    "T" (bar.line) " (process " (bar.process) "): " (bar.label) "\n"
+                }
+                "\n" (anomaly.prose)
+            }
         }
-        for bar in anomaly.transactions.iter().filter_map(|at| self.bars.get(*at)) {
-            let _ = writeln!(story, "T{} (process {}): {}", bar.line, bar.process, bar.label);
-        }
-        let _ = writeln!(
-            html,
-            "<pre class=\"story\">{}\n{}</pre>",
-            escape(&story),
-            escape(&anomaly.prose)
-        );
     }
 
     /// Returns the JSON data that the page's script draws.
@@ -267,20 +214,6 @@ impl Page {
     }
 }
 
-/// Escapes text for XML, such as a JUnit report, and drops the characters that XML cannot hold.
-#[doc(hidden)]
-#[must_use]
-pub fn escape_xml(text: &str) -> String {
-    let is_allowed = |it: &char| {
-        !matches!(it, '\u{fffe}' | '\u{ffff}') && (!it.is_control() || "\n\t".contains(*it))
-    };
-    escape(&text.chars().filter(is_allowed).collect::<String>())
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -305,7 +238,9 @@ mod tests {
             faults: Vec::new(),
             orders: vec![Order { name: hostile.to_owned(), steps: vec![(0, hostile.to_owned())] }],
         };
-        let html = page.render();
+        let mut report = Report::new(Finding::Legal(Vec::new()), (1, 1), std::time::Duration::ZERO);
+        report.notes.push(hostile.to_owned());
+        let html = page.render(&report);
         assert!(!html.contains("alert(1)</script>"), "{html}");
         assert_eq!(html.matches("</script>").count(), 2, "only our own two end");
         let data = html.split("id=\"data\">").nth(1).unwrap().split("</script>").next().unwrap();

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::generator::Random;
 use crate::jepsen_files::{run, run_on};
+use crate::random::Random;
 
 #[track_caller]
 fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
@@ -277,7 +277,7 @@ fn has_order(left: &[(u64, bool, u64, u64, u64)], state: u64) -> bool {
 
 #[test]
 fn coarse_clocks_agree_with_trying_every_order() {
-    let (mut random, directory) = (Random(48), tempfile::tempdir().unwrap());
+    let (mut random, directory) = (Random::new(48), tempfile::tempdir().unwrap());
     let mut expected = Vec::new();
     for case in 0..crate::cases(300) {
         let (mut clocks, mut operations) = ([0; 2], Vec::new());

@@ -158,7 +158,7 @@ fn a_log_that_ends_within_an_event_may_be_truncated() {
 }
 
 #[test]
-fn reports_keep_the_released_reason_for_write_skew() {
+fn the_reason_of_a_report_names_the_anomaly_as_elle_does() {
     let history = r#"{"process":0,"type":"invoke","f":"txn","value":[["r","a",null],["append","b",1]],"time":1}
 {"process":1,"type":"invoke","f":"txn","value":[["r","b",null],["append","a",2]],"time":2}
 {"process":0,"type":"ok","value":[["r","a",[]],["append","b",1]],"time":3}
@@ -169,7 +169,7 @@ fn reports_keep_the_released_reason_for_write_skew() {
         let (_, printed) = run_on(&["check", "--json", "--level", level], history);
         let report = &serde_json::from_str::<Value>(&printed).unwrap()["histories"][0];
         let reason = report["reason"].as_str().unwrap();
-        assert!(reason.starts_with("G2: a cycle of the transaction by process "), "{reason}");
+        assert!(reason.starts_with("G2-item: a cycle of the transactions of lines"), "{reason}");
         assert_eq!(report["anomalies"][0]["name"], "G2-item");
     }
 }

@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use generator::{Mix, Shape, generate};
 use lincheck::{Budget, Cell, CellAction, Operation, check_and_count};
 
-#[path = "generator/mod.rs"]
+#[path = "../src/tests/generator.rs"]
 mod generator;
+#[path = "../src/tests/random.rs"]
+mod random;
 
 static HELD: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);

@@ -53,7 +53,7 @@ fn every_mutant_applies_exactly_once() {
         let source = fs::read_to_string(root().join(&mutant["file"])).unwrap();
         assert_eq!(source.matches(&mutant["find"]).count(), 1, "{name}");
         assert_ne!(mutant["find"], mutant["replace"], "{name}");
-        let test = format!("linearizability/tests/{}.rs", mutant["test"]);
+        let test = format!("linearizability/src/tests/{}.rs", mutant["test"]);
         assert!(root().join(test).exists(), "{name}: its test");
         assert!(!mutant["rule"].is_empty() && !mutant["source"].is_empty(), "{name}");
     }
@@ -78,7 +78,7 @@ fn copy(from: &Path, to: &Path) {
 fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     let cargo_test = |arguments: &[&str], cases: Option<&str>| {
         Command::new(env!("CARGO"))
-            .args(["test", "--offline", "-p", "ringleader-lincheck", "--test", "main"])
+            .args(["test", "--offline", "-p", "ringleader-lincheck", "--lib"])
             .args(arguments)
             .current_dir(copy)
             .env("CARGO_TARGET_DIR", target)
@@ -91,10 +91,8 @@ fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     };
     let built = cargo_test(&["--no-run"], None);
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    // Run the tests of that module, but not those of other modules whose names end with the same
-    // text.
-    let (module, namesakes) = (format!("{test}::"), format!("_{test}::"));
-    let arguments = ["--", "--include-ignored", &module, "--skip", &namesakes];
+    let module = format!("tests::{test}::");
+    let arguments = ["--", "--include-ignored", &module];
     // The usual number of cases kills most mutants, in a fraction of the time.
     [None, Some("300000")].into_iter().all(|cases| cargo_test(&arguments, cases).status.success())
 }
@@ -111,8 +109,7 @@ fn every_mutant_is_killed_by_its_test() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let from = manifest.find("members = [").unwrap();
     let to = from + manifest[from..].find(']').unwrap();
-    let alone =
-        format!("{}members = [\"linearizability\"{}", &manifest[..from], &manifest[to..]);
+    let alone = format!("{}members = [\"linearizability\"{}", &manifest[..from], &manifest[to..]);
     fs::write(workspace.join("Cargo.toml"), alone).unwrap();
     fs::copy(root().join("Cargo.lock"), workspace.join("Cargo.lock")).unwrap();
     for (name, mutant) in mutants() {

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use super::Unusable;
 use super::process::{Process, tail};
-use super::workload::Data;
 use crate::generator::Operation;
 use crate::history::{Fields, Function};
+use crate::judge::Data;
 use crate::recorder::Completion;
 
 /// The maximum size of a reply. `QUOTED_MAX` is the number of characters of a text that an error

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use serde::Deserialize;
 
-use super::check::Level;
 use super::workload::Workload;
 
 /// The maximum number of nodes. It is limited because each pair of nodes has two links, and each
@@ -184,7 +183,7 @@ impl Config {
         }
         for (name, level) in &self.levels {
             ensure!(client.workloads.contains(name), "levels.{name} is not among client.workloads");
-            Level::of(Workload::named(name)?, Some(level))?;
+            Workload::named(name)?.claim(Some(level))?;
         }
         let is_name = |name: &&String| {
             !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')

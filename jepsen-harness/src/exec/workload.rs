@@ -5,37 +5,22 @@ use serde_json::{Value, json};
 
 use crate::generator::{Keys, Operation, Random};
 use crate::history::Function;
+use crate::judge::{Data, LINEARIZABLE, Property, STRICT};
+use crate::outcome::Claim;
 use crate::recorder::Completion;
 use crate::workload::script::{Script, script};
 use crate::workload::{Kind, Size};
-
-/// The data type that a workload's history is checked against.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Data {
-    Registers,
-    Items,
-    Counters,
-    Sets,
-    GrowingSets,
-    Lists,
-    TransactionalRegisters,
-    Accounts,
-}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Workload {
     pub(super) name: &'static str,
     pub(super) does: &'static str,
     pub(super) data: Data,
-    /// The workload's model, as `lincheck` names it. `level` is its default level.
-    pub(super) model: &'static str,
-    pub(super) level: &'static str,
+    /// The default level, as `lincheck` names it.
+    level: &'static str,
     /// The built-in workload with the same operations.
     kind: Option<Kind>,
 }
-
-const LINEARIZABLE: &str = "linearizable";
-const STRICT: &str = "strict-serializable";
 
 impl Workload {
     #[rustfmt::skip]
@@ -60,16 +45,7 @@ impl Workload {
         level: &'static str,
         kind: Option<Kind>,
     ) -> Self {
-        let model = match data {
-            Data::Registers => "cas-register",
-            Data::Items => "item",
-            Data::Counters => "counter",
-            Data::Sets | Data::GrowingSets => "set",
-            Data::Lists => "list-append",
-            Data::TransactionalRegisters => "rw-register",
-            Data::Accounts => "versioned",
-        };
-        Self { name, does, data, model, level, kind }
+        Self { name, does, data, level, kind }
     }
 
     pub(super) fn named(name: &str) -> Result<Self> {
@@ -79,6 +55,17 @@ impl Workload {
                 Self::ALL.map(|it| it.name).join(", ")
             )
         })
+    }
+
+    /// Returns the claim that the history satisfies `level`, or the default level if that is `None`.
+    pub(super) fn claim(self, level: Option<&str>) -> Result<Claim> {
+        let (name, levels, wanted) = (self.name, self.data.levels(), level.unwrap_or(self.level));
+        let level = *levels.iter().find(|it| **it == wanted).with_context(|| {
+            format!("the workload {name} has no level {wanted:?}; it has {}", levels.join(", "))
+        })?;
+        let verb = if level.ends_with("able") { "is" } else { "satisfies" };
+        let promise = format!("history {verb} {level}");
+        Ok(Claim { name, property: Property { data: self.data, level }, promise })
     }
 
     pub(super) fn script(self, mut random: Random, size: Size) -> Box<dyn Script> {

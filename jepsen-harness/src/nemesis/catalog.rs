@@ -422,7 +422,6 @@ pub const ALL: [Nemesis; 41] = [
 
 /// The faults that make a component hang without failing. They run only when requested by name,
 /// because few systems survive them.
-#[doc(hidden)]
 pub const STALLS: &[Nemesis] = &[Nemesis {
     name: "hung-disk-leader",
     victim: Victim::Leader,

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::judge::{Data, LINEARIZABLE, Property, STRICT};
+
 /// A kind of workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -24,24 +26,6 @@ pub enum Kind {
     Tables,
     /// Items are read through indexes as well.
     Index,
-}
-
-/// The consistency property that a history is checked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
-    /// Items are linearizable.
-    Items,
-    /// Registers are linearizable.
-    Registers,
-    /// Counters are linearizable.
-    Counters,
-    /// Sets are linearizable.
-    Sets,
-    /// Transactions are strictly serializable.
-    Transactions,
-    /// Reads on one connection are monotonic. That all nodes eventually agree is checked
-    /// separately, without the history checker.
-    Sessions,
 }
 
 impl Kind {
@@ -95,15 +79,25 @@ impl Kind {
     }
 
     /// Returns the property that this workload's history is checked for.
-    #[must_use]
-    pub fn question(self) -> Question {
-        match self {
-            Self::Item | Self::HotKey | Self::Tables | Self::Index => Question::Items,
-            Self::Register => Question::Registers,
-            Self::Counter => Question::Counters,
-            Self::Set => Question::Sets,
-            Self::Bank => Question::Transactions,
-            Self::Sessions => Question::Sessions,
+    pub(crate) fn property(self) -> Property {
+        let (data, level) = match self {
+            Self::Item | Self::HotKey | Self::Tables | Self::Index => (Data::Items, LINEARIZABLE),
+            Self::Register => (Data::Registers, LINEARIZABLE),
+            Self::Counter => (Data::Counters, LINEARIZABLE),
+            Self::Set => (Data::Sets, LINEARIZABLE),
+            Self::Bank => (Data::Accounts, STRICT),
+            // That all nodes eventually agree is checked separately, without the history checker.
+            Self::Sessions => (Data::Items, "monotonic-reads"),
+        };
+        Property { data, level }
+    }
+
+    /// Returns the property's name in the verdict table.
+    pub(crate) fn promise(self) -> &'static str {
+        match self.property().level {
+            LINEARIZABLE => "history is linearizable",
+            STRICT => "history is strictly serializable",
+            _ => "reads of one connection never go back",
         }
     }
 
@@ -119,45 +113,6 @@ impl Kind {
             | Self::Set
             | Self::Sessions
             | Self::Index => 20,
-        }
-    }
-}
-
-impl Question {
-    /// Returns the property's name in the verdict table.
-    #[must_use]
-    pub fn promise(self) -> &'static str {
-        match self {
-            Self::Items | Self::Registers | Self::Counters | Self::Sets => {
-                "history is linearizable"
-            }
-            Self::Transactions => "history is strictly serializable",
-            Self::Sessions => "reads of one connection never go back",
-        }
-    }
-
-    /// Returns the model and the level, as `lincheck` names them.
-    pub(crate) fn settings(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Items => ("item", "linearizable"),
-            Self::Registers => ("cas-register", "linearizable"),
-            Self::Counters => ("counter", "linearizable"),
-            Self::Sets => ("set", "linearizable"),
-            Self::Transactions => ("versioned", "strict-serializable"),
-            Self::Sessions => ("item", "monotonic-reads"),
-        }
-    }
-
-    /// Returns the arguments with which `lincheck check` checks the same property.
-    #[must_use]
-    pub fn arguments(self) -> &'static str {
-        match self {
-            Self::Items => "--model item",
-            Self::Registers => "--model cas-register",
-            Self::Counters => "--model counter",
-            Self::Sets => "--model set",
-            Self::Transactions => "--model versioned",
-            Self::Sessions => "--model item --level monotonic-reads",
         }
     }
 }

@@ -22,7 +22,7 @@ use super::dynamo;
 use super::kind::Kind;
 use crate::generator::{Operation, Random};
 use crate::history::Function;
-use crate::judge::{Judgement, judge_lists};
+use crate::judge::{self, Data, Property, STRICT};
 use crate::recorder::{Completion, Recorder};
 use crate::verdict::{Row, Verdict, grouped};
 
@@ -205,18 +205,11 @@ impl Lists {
         let locks = self.write_all(apis).await;
         self.shared.recorder.finish()?;
         let committed = self.shared.committed.load(Ordering::Relaxed);
-        let (verdict, detail) = match judge_lists(&self.history)? {
-            Judgement::Legal { operations, .. } => {
-                let (all, several) = (grouped(operations as u64), grouped(committed));
-                let verdict = if committed > 0 { Verdict::Holds } else { Verdict::Void };
-                (verdict, format!("{all} transactions checked; {several} wrote several lists"))
-            }
-            Judgement::Illegal { summary, .. } => {
-                (Verdict::Violated, format!("{summary}; see {}", self.history.display()))
-            }
-            Judgement::Undecided { reason } => (Verdict::Void, format!("undecided: {reason}")),
-        };
-        Ok([Row::new("list-append: history is strictly serializable", verdict, detail), locks])
+        let report = Property { data: Data::Lists, level: STRICT }.judge(&self.history)?;
+        let (all, several) = (grouped(report.operations as u64), grouped(committed));
+        let row = judge::row("list-append: history is strictly serializable", &report);
+        let detail = format!("{all} transactions checked; {several} wrote several lists");
+        Ok([judge::of_extra_history(row, &self.history, committed > 0, detail), locks])
     }
 
     async fn write_all(&self, apis: &[SocketAddr]) -> Row {

@@ -20,9 +20,9 @@ use super::dynamo;
 use super::kind::Kind;
 use crate::generator::{Operation, Random};
 use crate::history::Function;
-use crate::judge::{Judgement, judge_session_guarantees};
+use crate::judge::{self, Data, Property};
 use crate::recorder::{Completion, Recorder};
-use crate::verdict::{Row, Verdict, grouped};
+use crate::verdict::{Row, grouped};
 
 const CLIENTS: usize = 4;
 /// The number of items in use at a time.
@@ -144,22 +144,11 @@ impl Tokens {
         }
         self.shared.recorder.finish()?;
         let read_back = self.shared.read_back.load(Ordering::Relaxed);
-        let (verdict, detail) = match judge_session_guarantees(&self.history)? {
-            Judgement::Legal { operations, .. } => {
-                let (all, some) = (grouped(operations as u64), grouped(read_back));
-                let verdict = if read_back > 0 { Verdict::Holds } else { Verdict::Void };
-                (
-                    verdict,
-                    format!(
-                        "all four guarantees; {all} operations, {some} puts read back at another node"
-                    ),
-                )
-            }
-            Judgement::Illegal { summary, .. } => {
-                (Verdict::Violated, format!("{summary}; see {}", self.history.display()))
-            }
-            Judgement::Undecided { reason } => (Verdict::Void, format!("undecided: {reason}")),
-        };
-        Ok(Row::new("tokens: sessions change nodes", verdict, detail))
+        let report = Property { data: Data::Items, level: "session" }.judge(&self.history)?;
+        let (all, some) = (grouped(report.operations as u64), grouped(read_back));
+        let row = judge::row("tokens: sessions change nodes", &report);
+        let detail =
+            format!("all four guarantees; {all} operations, {some} puts read back at another node");
+        Ok(judge::of_extra_history(row, &self.history, read_back > 0, detail))
     }
 }

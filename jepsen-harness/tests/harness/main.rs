@@ -4,8 +4,6 @@ mod aborted;
 mod arguments;
 mod cluster;
 mod exec;
-mod judge;
 mod lonely;
 mod proxy;
-mod report;
 mod verify;

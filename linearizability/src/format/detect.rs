@@ -10,10 +10,6 @@ pub(super) fn format(bytes: &[u8]) -> Option<Format> {
     if bytes.starts_with(&binary::MAGIC) {
         return Some(Format::Binary);
     }
-    if let Some(text) = encoding::utf_16(bytes) {
-        return format(text.as_bytes());
-    }
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     let lines = || bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let first = lines().find(|line| !line.is_empty() && !line.starts_with(b";"))?;
     let start = &bytes[first.as_ptr().addr() - bytes.as_ptr().addr()..];

@@ -1,22 +1,17 @@
-//! Decodes the bytes of a file as text.
+//! Reads the bytes of a file as UTF-8 text.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use super::{FormatError, Problem};
 
-/// Decodes a file in UTF-8, or in UTF-16 with a byte order mark, which is what redirection in
-/// PowerShell produces.
+/// Returns the text of a file, or an error that names the first line that is not UTF-8.
 pub(super) fn strict(bytes: &[u8]) -> Result<Cow<'_, str>, FormatError> {
-    let text = match utf_16(bytes) {
-        Some(text) => text.into(),
-        None => std::str::from_utf8(without_mark(bytes)).map(Cow::from).map_err(|error| {
-            let valid = &without_mark(bytes)[..error.valid_up_to()];
-            let line = valid.split(|byte| *byte == b'\n').count();
-            Problem::Syntax("not UTF-8 text".to_owned()).at(line)
-        })?,
-    };
-    Ok(with_line_feeds(text))
+    let text = str::from_utf8(bytes).map_err(|error| {
+        let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+        Problem::Syntax("not UTF-8 text".to_owned()).at(line)
+    })?;
+    Ok(with_line_feeds(text.into()))
 }
 
 /// Converts carriage returns to line feeds if they are the only line endings. Such a file would
@@ -32,7 +27,7 @@ fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
 pub(super) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
     strict(bytes).unwrap_or_else(|_| {
         let mut text = String::with_capacity(bytes.len());
-        for chunk in without_mark(bytes).utf8_chunks() {
+        for chunk in bytes.utf8_chunks() {
             text.push_str(chunk.valid());
             for byte in chunk.invalid() {
                 let _ = write!(text, "{}{byte:02x}", char::REPLACEMENT_CHARACTER);
@@ -57,18 +52,4 @@ pub(super) fn of_log(bytes: &[u8]) -> Cow<'_, str> {
     }
     clean.retain(|it| it != '\0');
     clean.into()
-}
-
-fn without_mark(bytes: &[u8]) -> &[u8] {
-    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
-}
-
-pub(super) fn utf_16(bytes: &[u8]) -> Option<String> {
-    let unit = match bytes {
-        [0xFF, 0xFE, ..] => u16::from_le_bytes,
-        [0xFE, 0xFF, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let units: Vec<u16> = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    Some(String::from_utf16_lossy(&units))
 }

@@ -6,34 +6,13 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 
 use super::datum::Datum;
-use super::jepsen::is_transaction;
 use super::record::{Entry, Kind, Record};
-
-fn is_read(record: &Record) -> bool {
-    matches!(record.f.as_deref(), Some("read" | "get")) && record.key.is_none()
-}
 
 /// Returns whether the event invokes a read with a plain `nil`. Only the completion of such a *bare
 /// read* can name its key.
-pub(super) fn is_bare_read(record: &Record) -> bool {
-    record.kind == Kind::Invoke && is_read(record) && record.value == Some(Datum::Nil)
-}
-
-/// Returns whether the values are `[key value]` pairs, judging by one event. Returns `None` if the
-/// event fits both kinds of history.
-pub(super) fn has_key(record: &Record) -> Option<bool> {
-    let is_answer = record.kind == Kind::Ok && is_read(record);
-    if is_bare_read(record) || record.kind != Kind::Invoke && !is_answer {
-        return None;
-    }
-    let Some(pair @ Datum::Vector(members)) = &record.value else { return Some(false) };
-    let ([_, value], None) = (members.as_slice(), &record.key) else { return Some(false) };
-    match record.f.as_deref() {
-        _ if is_transaction(pair) => Some(false),
-        Some("cas") => Some(value.members().is_some_and(|pair| pair.len() == 2)),
-        _ if *value == Datum::Nil || is_transaction(value) => Some(true),
-        _ => None,
-    }
+fn is_bare_read(record: &Record) -> bool {
+    let is_read = matches!(record.f.as_deref(), Some("read" | "get")) && record.key.is_none();
+    record.kind == Kind::Invoke && is_read && record.value == Some(Datum::Nil)
 }
 
 /// Splits the values of a history with independent keys.

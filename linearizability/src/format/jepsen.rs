@@ -4,10 +4,8 @@
 //!   kept for display, and is moved forward where it does not increase. [`recorded_time`] returns
 //!   the original time.
 //! - `:fail` means that the operation had no effect. It is never an observation.
-//! - With `jepsen.independent`, every value is a pair `[key value]`. The reader guesses once
-//!   whether a history is of that kind, from the first invocation or read result that fits only one
-//!   kind. [`Format::read_unsplit`](super::Format::read_unsplit) and [`split_keys`] let the caller
-//!   decide instead.
+//! - With `jepsen.independent`, every value is a pair `[key value]`. A history does not say so, so
+//!   the pairs stay values unless the caller applies [`split_keys`].
 //! - Transactions may leave out `:f`, `:process` and `:type`, as Elle's examples do.
 //! - The nemesis is not a client. Its operations become faults.
 //!
@@ -19,7 +17,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::datum::Datum;
 use super::dialect::Each;
-use super::independent::{self, Keys};
+use super::independent::Keys;
 use super::record::{Entry, Fields, Kind, Record};
 use super::{Fault, FormatError, Problem};
 
@@ -57,25 +55,25 @@ pub fn split_keys(
     source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
     each: Each<'_>,
 ) -> Result<(), FormatError> {
-    let mut events = Events { independent: Some(true), ..Events::new(each) };
+    let (mut events, mut keys) = (Events::new(each), Keys::default());
+    let mut emit_ready = |keys: &mut Keys| {
+        std::iter::from_fn(|| keys.pop()).try_for_each(|(line, entry)| events.emit(line, entry))
+    };
     // An entry may be held back until its key is known, so the line that `each` rejects may not be
     // the current line.
     let mut refused = None;
     let read = source(&mut |line, entry| {
-        events.split(line, entry).map_err(|error| refused.insert(error).problem.clone())
+        keys.push(line, entry);
+        emit_ready(&mut keys).map_err(|error| refused.insert(error).problem.clone())
     });
     read.map_err(|error| refused.unwrap_or(error))?;
-    events.finish()
+    keys.finish();
+    emit_ready(&mut keys)
 }
 
 /// Turns the fields of Jepsen's events into entries.
 pub(super) struct Events<'a> {
     each: Each<'a>,
-    /// Whether values are `[key value]` pairs, or `None` until an event has shown this.
-    independent: Option<bool>,
-    /// The entries that are held back while `independent` is `None`.
-    held: Vec<(usize, Entry)>,
-    keys: Keys,
     /// The line and the time of the previous event.
     line: usize,
     time: Option<u64>,
@@ -91,9 +89,6 @@ impl<'a> Events<'a> {
     pub(super) fn new(each: Each<'a>) -> Self {
         Self {
             each,
-            independent: None,
-            held: Vec::new(),
-            keys: Keys::default(),
             line: 0,
             time: None,
             marked: false,
@@ -104,62 +99,12 @@ impl<'a> Events<'a> {
         }
     }
 
-    /// Like [`new`](Self::new), but never splits a value into a key and a value.
-    pub(super) fn unsplit(each: Each<'a>) -> Self {
-        Self { independent: Some(false), ..Self::new(each) }
-    }
-
     /// Takes the next event. Events that share a line are numbered as if each had its own.
     pub(super) fn push(&mut self, line: usize, fields: Fields) -> Result<(), FormatError> {
         let line = line.max(self.line + 1);
         self.line = line;
-        let Some(entry) = self.entry(fields).map_err(|problem| problem.at(line))? else {
-            return Ok(());
-        };
-        if self.independent.is_some() {
-            return self.split(line, entry);
-        }
-        if let Entry::Event(record) = &entry {
-            let is_short = record.kind != Kind::Invoke && self.held.is_empty();
-            self.independent = if is_short { Some(false) } else { independent::has_key(record) };
-        } else if self.held.is_empty() {
-            return self.split(line, entry);
-        }
-        self.held.push((line, entry));
-        if self.independent.is_some() { self.release() } else { Ok(()) }
-    }
-
-    /// Ends the history.
-    pub(super) fn finish(mut self) -> Result<(), FormatError> {
-        // Without other evidence, a read without a key makes it more likely that the pairs are plain values.
-        let has_bare_read = self.held.iter().any(|(_, entry)| match entry {
-            Entry::Event(record) => independent::is_bare_read(record),
-            Entry::Fault(_) => false,
-        });
-        self.independent.get_or_insert(!has_bare_read);
-        self.release()?;
-        self.keys.finish();
-        self.emit_ready()
-    }
-
-    fn release(&mut self) -> Result<(), FormatError> {
-        let held = std::mem::take(&mut self.held);
-        held.into_iter().try_for_each(|(line, entry)| self.split(line, entry))
-    }
-
-    fn split(&mut self, line: usize, entry: Entry) -> Result<(), FormatError> {
-        if self.independent != Some(true) {
-            return self.emit(line, entry);
-        }
-        self.keys.push(line, entry);
-        self.emit_ready()
-    }
-
-    fn emit_ready(&mut self) -> Result<(), FormatError> {
-        while let Some((line, entry)) = self.keys.pop() {
-            self.emit(line, entry)?;
-        }
-        Ok(())
+        let entry = self.entry(fields).map_err(|problem| problem.at(line))?;
+        entry.map_or(Ok(()), |entry| self.emit(line, entry))
     }
 
     fn emit(&mut self, line: usize, mut entry: Entry) -> Result<(), FormatError> {

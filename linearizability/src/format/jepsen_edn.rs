@@ -9,23 +9,15 @@
 //! [`jepsen`](super::jepsen) says what the events mean.
 
 use super::datum::Datum;
+use super::dialect::Each;
 use super::edn::{EdnError, Parser};
 use super::jepsen::Events;
-use super::record::{Entry, Fields};
+use super::record::Fields;
 use super::{FormatError, Problem};
 
-/// Calls `each` for every map.
-///
-/// # Errors
-/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-pub fn read(
-    text: &str,
-    each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
-) -> Result<(), FormatError> {
-    read_into(text, Events::new(each))
-}
-
-pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
+/// Calls `each` for every event.
+pub(super) fn read(text: &str, each: Each<'_>) -> Result<(), FormatError> {
+    let mut events = Events::new(each);
     let mut parser = Parser::new(text);
     parser.skip_space();
     let in_vector = parser.take('[') || parser.take('(');
@@ -36,13 +28,13 @@ pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), Format
             if !parser.is_at_end() {
                 return Err(syntax(parser.expected("nothing after the vector of events")));
             }
-            return events.finish();
+            return Ok(());
         }
         if parser.is_at_end() {
             if in_vector {
                 return Err(syntax(parser.expected("a closing bracket")));
             }
-            return events.finish();
+            return Ok(());
         }
         let line = parser.lines_before() + 1;
         let mut fields = Fields::default();

@@ -12,23 +12,8 @@ use super::dialect::Each;
 use super::jepsen::Events;
 use super::{FormatError, json_layout};
 
-/// Calls `each` for every object.
-///
-/// # Errors
-/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-pub fn read(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-    read_into(&super::encoding::strict(bytes)?, Events::new(each))
-}
-
-/// Like [`read`], but never splits a value into an independent key and a value.
-///
-/// # Errors
-/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-pub fn read_unsplit(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-    read_into(&super::encoding::strict(bytes)?, Events::unsplit(each))
-}
-
-pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
-    json_layout::objects(text, |line, fields| events.push(line, fields))?;
-    events.finish()
+/// Calls `each` for every event.
+pub(super) fn read(text: &str, each: Each<'_>) -> Result<(), FormatError> {
+    let mut events = Events::new(each);
+    json_layout::objects(text, |line, fields| events.push(line, fields))
 }

@@ -13,28 +13,18 @@
 //! number stands for the time. [`jepsen`](super::jepsen) says what the events mean.
 
 use super::datum::Datum;
+use super::dialect::Each;
 use super::edn::Parser;
 use super::jepsen::Events;
-use super::knossos::{self, Conventions};
-use super::record::{Entry, Fields, Kind};
-use super::{Document, FormatError, Problem, Vocabulary};
-use crate::models::cell::CellAction;
+use super::record::{Fields, Kind};
+use super::{FormatError, Problem};
 
 /// The loggers that Jepsen's versions have used for events.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
 /// Calls `each` for every event.
-///
-/// # Errors
-/// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-pub fn read(
-    text: &str,
-    each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
-) -> Result<(), FormatError> {
-    read_into(text, Events::new(each))
-}
-
-pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), FormatError> {
+pub(super) fn read(text: &str, each: Each<'_>) -> Result<(), FormatError> {
+    let mut events = Events::new(each);
     let is_log = text.lines().find_map(|line| {
         logged_event(line).map(|_| true).or_else(|| is_bare_event(line).then_some(false))
     });
@@ -67,18 +57,7 @@ pub(super) fn read_into(text: &str, mut events: Events<'_>) -> Result<(), Format
         may_be_text = has_error;
         events.push(line, fields)?;
     }
-    events.finish()
-}
-
-/// Reads a history of registers as Knossos does.
-///
-/// # Errors
-/// Fails at the first invalid line. The error names the line.
-pub fn read_register(
-    text: &str,
-    vocabulary: Vocabulary,
-) -> Result<Document<CellAction>, FormatError> {
-    knossos::read_registers(vocabulary, Conventions::KNOSSOS, |each| read(text, each))
+    Ok(())
 }
 
 /// The first word of a text, and the rest.

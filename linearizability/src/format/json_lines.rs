@@ -5,20 +5,18 @@
 //! {"process":3,"type":"ok","f":"put","key":"k1","value":17,"time":150}
 //! ```
 //!
-//! The package's README documents all fields. `type` is `invoke`, `ok` (the operation took effect
+//! The manual documents all fields. `type` is `invoke`, `ok` (the operation took effect
 //! and returned this result), `fail` (it certainly had no effect) or `info` (its outcome is
 //! unknown). Lines of type `fault` are annotations.
 
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::cells::Vocabulary;
 use super::datum::Datum;
-use super::dialect::{Each, read_with};
+use super::dialect::Each;
 use super::jepsen::FIRST_NAMED_PROCESS;
 use super::record::{Entry, Fields, Record};
-use super::{Document, Fault, FormatError, Problem, encoding, json, json_layout};
-use crate::models::cell::CellAction;
+use super::{Fault, FormatError, Problem, json, json_layout};
 
 /// Calls `each` for every line.
 ///
@@ -36,16 +34,15 @@ pub fn read(
 ///
 /// # Errors
 /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-pub fn read_any_layout(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-    let text = encoding::strict(bytes)?;
+pub(super) fn read_any_layout(text: &str, each: Each<'_>) -> Result<(), FormatError> {
     let first = text.trim_start().lines().next().unwrap_or_default().trim_end();
     let is_broken =
         || json::indented_object(text.trim_start()).is_none() && !first.starts_with('[');
     if fields(first).is_ok() || is_broken() {
-        return read(&text, each);
+        return read(text, each);
     }
     let (mut reader, mut last) = (Reader::default(), 0);
-    json_layout::objects(&text, |line, fields| {
+    json_layout::objects(text, |line, fields| {
         last = line.max(last + 1);
         let entry = reader.numbered(fields);
         entry.and_then(|entry| each(last, entry)).map_err(|problem| problem.at(last))
@@ -71,7 +68,6 @@ impl Reader {
     ///
     /// # Errors
     /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-    #[doc(hidden)]
     pub fn lines(
         &mut self,
         mut rest: &str,
@@ -175,12 +171,4 @@ pub fn line_of_fault(fault: &Fault) -> String {
     let (kind, node, time) = (&fault.kind, fault.node, fault.time);
     serde_json::json!({"type": "fault", "kind": kind, "node": node, "phase": phase, "time": time})
         .to_string()
-}
-
-/// Reads a history on cells.
-///
-/// # Errors
-/// Fails at the first invalid line. The error names the line.
-pub fn read_cells(text: &str, vocabulary: Vocabulary) -> Result<Document<CellAction>, FormatError> {
-    read_with(&vocabulary, |each| read(text, each))
 }

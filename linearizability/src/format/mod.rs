@@ -1,12 +1,13 @@
 //! Reads histories from files, and writes them.
 //!
-//! A reader ([`json_lines`], [`jepsen_edn`], [`jepsen_json`], [`jepsen_log`], [`binary`]) parses a
-//! file into a sequence of [`Entry`](record::Entry) values. A [`Dialect`] maps the names and values
-//! in those entries to a model's operations ([`cells`], [`texts`], [`objects`]). Any reader can be
-//! combined with any dialect. [`jepsen`] and [`knossos`] implement the conventions of those tools.
-//! [`transactions`] are read separately, because each consists of several operations.
+//! [`Format::read`] parses a file into a sequence of [`Entry`](record::Entry) values. A [`Dialect`] maps
+//! the names and values in those entries to a model's operations ([`Vocabulary`], [`texts`],
+//! [`objects`]). Any format can be combined with any dialect. [`jepsen`] and [`knossos`] implement the
+//! conventions of those tools. Transactions are read by [`isolation`](crate::levels::isolation),
+//! because each consists of several operations.
 //!
-//! Reading never panics on any input; errors name the line and what was expected.
+//! Text must be UTF-8, without a byte order mark. Reading never panics on any input;
+//! errors name the line and what was expected.
 
 pub mod datum;
 mod decimal;
@@ -20,11 +21,10 @@ pub mod record;
 
 pub mod binary;
 pub mod jepsen;
-pub mod jepsen_edn;
-pub mod jepsen_json;
-pub mod jepsen_log;
+mod jepsen_edn;
+mod jepsen_json;
+mod jepsen_log;
 pub mod json_lines;
-pub mod porcupine;
 
 pub mod dialect;
 
@@ -33,7 +33,6 @@ pub mod knossos;
 pub mod objects;
 pub mod siblings;
 pub mod texts;
-pub mod transactions;
 
 pub use cells::Vocabulary;
 pub use dialect::{Dialect, read_with};
@@ -42,7 +41,6 @@ use crate::history::{EventError, Operation};
 use crate::search::Shortage;
 use crate::token::Names;
 use dialect::Each;
-use jepsen::Events;
 
 /// A history as read from a file.
 #[derive(Clone, Debug)]
@@ -70,25 +68,25 @@ pub struct Fault {
 
 /// A file format for histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum Format {
-    /// One JSON object per line, each an event. A JSON array of events is read by [`jepsen_json`].
+    /// One JSON object per event and line
     JsonLines,
-    /// `jepsen.log` or `history.txt`; see [`jepsen_log`].
+    /// Jepsen's jepsen.log or history.txt
     JepsenLog,
-    /// EDN maps, in a vector or one after the other; see [`jepsen_edn`].
+    /// Jepsen's history.edn
     JepsenEdn,
-    /// `{:process 0, :type :invoke, :f :get, :key "0", :value nil}`: EDN maps, one per line.
+    /// A Jepsen history in JSON, as elle-cli reads it
+    JepsenJson,
+    /// Porcupine's key-value text
     Porcupine,
-    /// The compact format of [`binary`].
+    /// A compact binary form of any of these
     Binary,
 }
 
 impl Format {
-    /// All formats.
-    pub const ALL: [Self; 5] =
-        [Self::JsonLines, Self::JepsenLog, Self::JepsenEdn, Self::Porcupine, Self::Binary];
-
-    /// Detects the format from a file's content. Returns `None` if no format matches.
+    /// Detects the format from a file's content. Returns `None` if no format matches. All JSON is
+    /// taken for [`JsonLines`](Self::JsonLines), because Jepsen's has the same syntax.
     #[must_use]
     pub fn detect(bytes: &[u8]) -> Option<Self> {
         detect::format(bytes)
@@ -100,53 +98,18 @@ impl Format {
         detect::cause(bytes)
     }
 
-    /// Returns the format's name on the command line.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::JsonLines => "json-lines",
-            Self::JepsenLog => "jepsen-log",
-            Self::JepsenEdn => "jepsen-edn",
-            Self::Porcupine => "porcupine",
-            Self::Binary => "binary",
-        }
-    }
-
-    /// Calls `each` for every entry of a file in this format.
+    /// Calls `each` for every entry of a file in this format. Values of the form `[key value]` stay as
+    /// they are; see [`jepsen::split_keys`].
     ///
     /// # Errors
     /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
     pub fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-        self.read_by(bytes, each, Events::new)
-    }
-
-    /// Like [`read`](Self::read), but does not guess that the values of a Jepsen history are `[key value]`.
-    /// If they are, pass this to [`jepsen::split_keys`].
-    ///
-    /// # Errors
-    /// Fails at the first line that is invalid or that `each` rejects. The error names the line.
-    pub fn read_unsplit(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-        self.read_by(bytes, each, Events::unsplit)
-    }
-
-    fn read_by<'a>(
-        self,
-        bytes: &[u8],
-        each: Each<'a>,
-        events: fn(Each<'a>) -> Events<'a>,
-    ) -> Result<(), FormatError> {
         match self {
+            Self::JsonLines => json_lines::read_any_layout(&encoding::strict(bytes)?, each),
+            Self::JepsenLog => jepsen_log::read(&encoding::of_log(bytes), each),
+            Self::JepsenEdn | Self::Porcupine => jepsen_edn::read(&encoding::lossy(bytes), each),
+            Self::JepsenJson => jepsen_json::read(&encoding::strict(bytes)?, each),
             Self::Binary => binary::read(bytes, each),
-            Self::JsonLines => match encoding::strict(bytes)? {
-                text if text.trim_start().starts_with('[') => {
-                    jepsen_json::read_into(&text, events(each))
-                }
-                text => json_lines::read(&text, each),
-            },
-            Self::JepsenLog => jepsen_log::read_into(&encoding::of_log(bytes), events(each)),
-            Self::JepsenEdn | Self::Porcupine => {
-                jepsen_edn::read_into(&encoding::lossy(bytes), events(each))
-            }
         }
     }
 }

@@ -26,13 +26,12 @@ use std::time::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::session::{ambiguity, illegal};
-use crate::checker::Cost;
 use crate::explain::{CellFormatter, ModelFormatter};
 use crate::format::Document;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellValue};
+use crate::report::{Finding, Report};
 use crate::search::Shortage;
 use crate::token::Token;
 use graph::{Graph, Reason, Step};
@@ -266,26 +265,16 @@ fn check(
     Err(Flaw::Cycle(cycle.into_iter().flat_map(expand).collect()))
 }
 
-/// Checks a history, and returns the verdict with its evidence.
+/// Checks a history of cells that start with the value `initial`, and returns the verdict with its
+/// evidence.
 #[must_use]
 pub fn judge(
-    document: &Document<CellAction>,
-    level: Causality,
-    formatter: &CellFormatter<'_>,
-    limits: &ResourceLimits,
-) -> Judgement {
-    judge_from(document, None, level, formatter, limits)
-}
-
-/// Like [`judge`], for cells that start with the value `initial`.
-#[must_use]
-pub fn judge_from(
     document: &Document<CellAction>,
     initial: CellValue,
     level: Causality,
     formatter: &CellFormatter<'_>,
     limits: &ResourceLimits,
-) -> Judgement {
+) -> Report {
     let (history, start) = (&document.operations, Instant::now());
     let verdict = check(history, initial, level, limits);
     let elapsed = start.elapsed();
@@ -320,7 +309,7 @@ pub fn judge_from(
     };
     let finding = match verdict {
         Ok(()) => Finding::Legal(Vec::new()),
-        Err(Flaw::GivenUp(shortage)) => return Judgement::given_up(history, elapsed, shortage),
+        Err(Flaw::GivenUp(shortage)) => return Report::on(history, shortage.into(), elapsed),
         Err(Flaw::Ambiguous(first, second)) => ambiguity(first, second, name),
         Err(Flaw::Invented(at)) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
@@ -335,6 +324,5 @@ pub fn judge_from(
             tell(&steps, None, "no order of the writes fits all sessions".to_owned())
         }
     };
-    let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-    Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
+    Report::on(history, finding, elapsed)
 }

@@ -38,14 +38,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Instant;
 
-use crate::checker::Cost;
-use crate::explain::{Explanation, draw};
+use crate::explain::draw;
 use crate::format::Document;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellCall, CellValue};
 use crate::models::set::{SetAction, SetCall};
+use crate::report::{Explanation, Finding, Report};
 use crate::search::Shortage;
 use crate::shrink::Counterexample;
 use crate::token::{Names, Token};
@@ -162,26 +161,7 @@ struct Read {
 }
 
 /// Decides whether a history converged.
-///
-/// # Panics
-/// Does not panic. The inner check can only fail by reaching a limit, and it is given none.
-#[must_use]
-pub fn check<A: Converge>(history: &[Operation<A>]) -> Verdict {
-    check_within(history, &ResourceLimits::ENDLESS).expect("it had all the time")
-}
-
-/// Like [`check`], within resource limits.
-///
-/// # Errors
-/// Returns the resource that ran out.
-pub fn check_within<A: Converge>(
-    history: &[Operation<A>],
-    limits: &ResourceLimits,
-) -> Result<Verdict, Shortage> {
-    check_from(history, None, limits)
-}
-
-fn check_from<A: Converge>(
+pub(crate) fn check<A: Converge>(
     history: &[Operation<A>],
     initial: Option<Token>,
     limits: &ResourceLimits,
@@ -331,30 +311,31 @@ pub fn judge<A: Converge>(
     document: &Document<A>,
     say: &impl Fn(&Operation<A>) -> String,
     limits: &ResourceLimits,
-) -> Judgement {
+) -> Report {
     judge_with(document, None, say, limits)
 }
 
-/// Like [`judge`], for cells that start with the value `initial`.
+/// Like [`judge`], for cells that start with the value `initial`. Such a cell can be absent only after
+/// a delete.
 #[must_use]
-pub fn judge_from(
+pub fn judge_cells(
     document: &Document<CellAction>,
     initial: CellValue,
     say: &impl Fn(&Operation<CellAction>) -> String,
     limits: &ResourceLimits,
-) -> Judgement {
-    let judgement = judge_with(document, initial, say, limits);
+) -> Report {
+    let report = judge_with(document, initial, say, limits);
     let history = &document.operations;
     let Some((value, read)) = initial.and_then(|it| Some((it, unexplained_absence(history)?)))
     else {
-        return judgement;
+        return report;
     };
     let prose = format!(
         "{} found nothing, but the key starts as {} and nobody had begun to delete it.",
         describe(&history[read], say),
         document.names.show(value)
     );
-    Judgement { finding: evidence(document, say, vec![read], prose), ..judgement }
+    Report { finding: evidence(document, say, vec![read], prose), ..report }
 }
 
 /// The first read that found its key absent before any delete of that key had begun.
@@ -375,12 +356,12 @@ fn judge_with<A: Converge>(
     initial: Option<Token>,
     say: &impl Fn(&Operation<A>) -> String,
     limits: &ResourceLimits,
-) -> Judgement {
+) -> Report {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_from(history, initial, limits) {
+    let verdict = match check(history, initial, limits) {
         Ok(verdict) => verdict,
-        Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
+        Err(shortage) => return Report::on(history, shortage.into(), start.elapsed()),
     };
     let elapsed = start.elapsed();
     let finding = match verdict {
@@ -395,8 +376,7 @@ fn judge_with<A: Converge>(
         },
         Verdict::Illegal(violation) => illegal(document, say, &violation),
     };
-    let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-    Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
+    Report::on(history, finding, elapsed)
 }
 
 fn describe<A>(operation: &Operation<A>, say: &impl Fn(&Operation<A>) -> String) -> String {

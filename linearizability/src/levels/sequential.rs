@@ -28,14 +28,15 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Instant;
 
-use crate::checker::{self, Budget, Cost, since};
+use crate::checker::{self, Budget, Ruling, since};
 use crate::erased::{self, ErasedModel, Typed};
-use crate::explain::{Explanation, ModelFormatter, draw, list};
+use crate::explain::{ModelFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
 use crate::replay::{Perform, opening, replay_by_process_on};
+use crate::report::{Explanation, Finding, Report};
+use crate::search::Shortage;
 use crate::shrink::{Counterexample, remove_chunks};
 use crate::sort;
 
@@ -48,7 +49,7 @@ pub enum Verdict {
     /// No legal order exists. Holds the position of the operation that the search never got past.
     Illegal(usize),
     /// The budget ran out.
-    Undecided(&'static str),
+    Undecided(Shortage),
 }
 
 /// The state of every key that is not in its initial state.
@@ -92,7 +93,11 @@ const PLACE_BYTES: u64 = 160;
 /// # Panics
 /// Panics if the order that was found does not replay, which indicates a bug in this crate.
 #[must_use]
-pub fn check<M: Model>(history: &[Operation<M::Action>], model: &M, budget: &Budget) -> Verdict
+pub(crate) fn check<M: Model>(
+    history: &[Operation<M::Action>],
+    model: &M,
+    budget: &Budget,
+) -> Verdict
 where
     M::Action: Perform,
 {
@@ -112,6 +117,19 @@ where
         assert!(replayed.is_ok(), "the sequential order does not replay: {replayed:?}");
     }
     verdict
+}
+
+/// Decides whether a history is sequentially consistent, without evidence.
+#[must_use]
+pub fn decide<M: Model>(history: &[Operation<M::Action>], model: &M, budget: &Budget) -> Ruling
+where
+    M::Action: Perform,
+{
+    match check(history, model, budget) {
+        Verdict::Legal(_) => Ruling::Legal,
+        Verdict::Illegal(_) => Ruling::Illegal,
+        Verdict::Undecided(shortage) => Ruling::Undecided(shortage),
+    }
 }
 
 impl<'a, M: Model> Search<'a, M> {
@@ -157,15 +175,15 @@ impl<'a, M: Model> Search<'a, M> {
         while let Some(place) = open.pop() {
             steps += 1;
             if steps > budget.steps {
-                return Verdict::Undecided("steps");
+                return Verdict::Undecided(Shortage::Steps);
             }
             if steps % STEPS_BETWEEN_LOOKS == 0 {
                 if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                    return Verdict::Undecided("time");
+                    return Verdict::Undecided(Shortage::Time);
                 }
                 let held = (seen.len() + open.len()) as u64 * place_bytes;
                 if budget.memory.is_some_and(|memory| held > memory) {
-                    return Verdict::Undecided("memory");
+                    return Verdict::Undecided(Shortage::Memory);
                 }
             }
             let place = self.take_pure(place);
@@ -351,7 +369,7 @@ pub fn judge<M: Model>(
     model: &M,
     formatter: &impl ModelFormatter<M>,
     budget: &Budget,
-) -> Judgement
+) -> Report
 where
     M::Action: Perform,
 {
@@ -399,6 +417,5 @@ where
             }
         }
     };
-    let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-    Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
+    Report::on(history, finding, elapsed)
 }

@@ -32,13 +32,12 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Instant;
 
-use crate::checker::Cost;
-use crate::explain::{CellFormatter, Explanation, ModelFormatter, draw, list};
+use crate::explain::{CellFormatter, ModelFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
 use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellValue};
+use crate::report::{Explanation, Finding, Report};
 use crate::search::Shortage;
 use crate::shrink::Counterexample;
 use crate::token::Token;
@@ -135,27 +134,7 @@ struct OneKey<'a> {
 }
 
 /// Decides whether a history has the guarantees.
-///
-/// # Panics
-/// Does not panic. The inner check can only fail by reaching a limit, and it is given none.
-#[must_use]
-pub fn check(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> Verdict {
-    check_within(history, guarantees, &ResourceLimits::ENDLESS).expect("it had all the time")
-}
-
-/// Like [`check`], within resource limits.
-///
-/// # Errors
-/// Returns the resource that ran out.
-pub fn check_within(
-    history: &[Operation<CellAction>],
-    guarantees: &[Guarantee],
-    limits: &ResourceLimits,
-) -> Result<Verdict, Shortage> {
-    check_from(history, None, guarantees, limits)
-}
-
-fn check_from(
+pub(crate) fn check(
     history: &[Operation<CellAction>],
     initial: CellValue,
     guarantees: &[Guarantee],
@@ -463,31 +442,21 @@ impl<'a> OneKey<'a> {
     }
 }
 
-/// Checks a history, and returns the verdict with its evidence.
+/// Checks a history of cells that start with the value `initial`, and returns the verdict with its
+/// evidence.
 #[must_use]
 pub fn judge(
-    document: &Document<CellAction>,
-    guarantees: &[Guarantee],
-    formatter: &CellFormatter<'_>,
-    limits: &ResourceLimits,
-) -> Judgement {
-    judge_from(document, None, guarantees, formatter, limits)
-}
-
-/// Like [`judge`], for cells that start with the value `initial`.
-#[must_use]
-pub fn judge_from(
     document: &Document<CellAction>,
     initial: CellValue,
     guarantees: &[Guarantee],
     formatter: &CellFormatter<'_>,
     limits: &ResourceLimits,
-) -> Judgement {
+) -> Report {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_from(history, initial, guarantees, limits) {
+    let verdict = match check(history, initial, guarantees, limits) {
         Ok(verdict) => verdict,
-        Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
+        Err(shortage) => return Report::on(history, shortage.into(), start.elapsed()),
     };
     let elapsed = start.elapsed();
     let name = |at: usize| {
@@ -536,8 +505,7 @@ pub fn judge_from(
             illegal(document, formatter, positions, prose, summary)
         }
     };
-    let unknown = history.iter().filter(|operation| !operation.is_known()).count();
-    Judgement { finding, operations: history.len(), unknown, elapsed, cost: Cost::default() }
+    Report::on(history, finding, elapsed)
 }
 
 /// The finding for two writes of one value, or for one write of the initial value.

@@ -99,9 +99,6 @@ impl Perform for BankAction {
 #[derive(Clone, Copy, Debug)]
 pub struct BankFormatter<'a>(pub &'a Names);
 
-#[doc(hidden)]
-pub use BankFormatter as BankSpeech;
-
 impl ModelFormatter<Bank> for BankFormatter<'_> {
     fn action(&self, operation: &Operation<BankAction>) -> String {
         match &operation.action {

@@ -229,9 +229,6 @@ impl Dialect for Notation {
 #[derive(Clone, Copy, Debug)]
 pub struct MultiRegisterFormatter<'a>(pub &'a Names);
 
-#[doc(hidden)]
-pub use MultiRegisterFormatter as MultiSpeech;
-
 impl ModelFormatter<MultiRegister> for MultiRegisterFormatter<'_> {
     fn action(&self, operation: &Operation<MultiAction>) -> String {
         let show = |value: Option<Token>| value.map_or("nil".to_owned(), |it| self.key(&it));

@@ -100,9 +100,6 @@ impl<M: Model<Key = Token>> Model for Preset<M> {
 #[derive(Clone, Copy, Debug)]
 pub struct PresetFormatter<S>(pub S);
 
-#[doc(hidden)]
-pub use PresetFormatter as PresetSpeech;
-
 impl<M: Model<Key = Token>, S: ModelFormatter<M>> ModelFormatter<Preset<M>> for PresetFormatter<S> {
     fn action(&self, operation: &Operation<M::Action>) -> String {
         self.0.action(operation)

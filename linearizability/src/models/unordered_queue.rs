@@ -113,9 +113,6 @@ impl Perform for UnorderedAction {
 #[derive(Clone, Copy, Debug)]
 pub struct UnorderedQueueFormatter<'a>(pub &'a Names);
 
-#[doc(hidden)]
-pub use UnorderedQueueFormatter as UnorderedSpeech;
-
 impl ModelFormatter<UnorderedQueue> for UnorderedQueueFormatter<'_> {
     fn action(&self, operation: &Operation<UnorderedAction>) -> String {
         let Operation { process, action, invoked, returned, index } = *operation;

@@ -3,9 +3,11 @@
 use std::f64::consts::{PI, TAU};
 use std::fmt::Write as _;
 
-use super::{Bar, escape};
+use maud::Render as _;
+
+use super::Bar;
 use crate::explain::abbreviate;
-use crate::levels::isolation::Anomaly;
+use crate::report::Anomaly;
 
 /// Half the width and half the height of a box, in pixels.
 const HALF: (f64, f64) = (110.0, 44.0);
@@ -25,7 +27,7 @@ pub(super) fn draw(anomaly: &Anomaly, bars: &[Bar]) -> String {
     let (width, height) = (2.0 * half.0, 2.0 * half.1);
     let mut svg = format!(
         "<svg class=\"cycle\" role=\"img\" aria-label=\"{}\" width=\"{width}\" viewBox=\"0 0 {width} {height}\">\n",
-        escape(&anomaly.summary)
+        anomaly.summary.render().0
     );
     for (step, edge) in (0..).map(f64::from).zip(&anomaly.cycle) {
         let label =
@@ -34,7 +36,7 @@ pub(super) fn draw(anomaly: &Anomaly, bars: &[Bar]) -> String {
             svg,
             "<g class=\"edge {}\"><title>{}</title>",
             edge.kind,
-            escape(&edge.reason)
+            edge.reason.render().0
         );
         arrow(centre(step), centre(step + 1.0), &abbreviate(&label.join(" "), 20), &mut svg);
         svg.push_str("</g>\n");
@@ -52,7 +54,7 @@ fn node((x, y): (f64, f64), bar: &Bar, svg: &mut String) {
         "<g class=\"node\"><title>{}</title>\
          <rect x=\"{left:.0}\" y=\"{top:.0}\" width=\"{width}\" height=\"{height}\" rx=\"6\"/>\
          <text x=\"{x:.0}\" y=\"{:.0}\"><tspan class=\"name\">T{}, process {}</tspan>",
-        escape(&bar.label),
+        bar.label.render().0,
         top + 17.0,
         bar.line,
         bar.process
@@ -65,7 +67,7 @@ fn node((x, y): (f64, f64), bar: &Bar, svg: &mut String) {
         let _ = write!(
             svg,
             "<tspan x=\"{x:.0}\" dy=\"15\">{}</tspan>",
-            escape(&abbreviate(step, WIDTH_MAX))
+            abbreviate(step, WIDTH_MAX).render().0
         );
     }
     svg.push_str("</text></g>\n");
@@ -93,6 +95,6 @@ fn arrow(from: (f64, f64), to: (f64, f64), label: &str, svg: &mut String) {
         bend.1,
         bend.0,
         bend.1 + 4.0,
-        escape(label)
+        label.render().0
     );
 }

@@ -6,9 +6,9 @@ use crate::checker::Budget;
 use crate::erased::{self, Checked, ErasedModel, ErasedOperation, INITIAL, Typed};
 use crate::explain::ModelFormatter;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
 use crate::numbering::Numbering;
+use crate::report::{Finding, Report};
 
 /// Operations in the order in which they can have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,14 +33,14 @@ impl Order {
     /// partial linearization of the failing key, which covers all operations that returned before
     /// the failing one.
     pub fn longest<M: Model>(
-        judgement: &Judgement,
+        report: &Report,
         history: &[Operation<M::Action>],
         model: &M,
         formatter: &impl ModelFormatter<M>,
     ) -> Option<Self> {
         let named =
             |name, order: &[usize]| Self { name, steps: states(order, history, model, formatter) };
-        match &judgement.finding {
+        match &report.finding {
             Finding::Undecided { .. } => None,
             Finding::Legal(order) => Some(named("linearization".to_owned(), order)),
             Finding::Illegal { first_line, .. } => {
@@ -53,13 +53,13 @@ impl Order {
     /// Returns the [`longest`](Self::longest) order, followed by partial orders of the
     /// counterexample that cannot be extended.
     pub fn all<M: Model>(
-        judgement: &Judgement,
+        report: &Report,
         history: &[Operation<M::Action>],
         model: &M,
         formatter: &impl ModelFormatter<M>,
     ) -> Vec<Self> {
-        let mut orders = Vec::from_iter(Self::longest(judgement, history, model, formatter));
-        if let Finding::Illegal { counterexample, .. } = &judgement.finding {
+        let mut orders = Vec::from_iter(Self::longest(report, history, model, formatter));
+        if let Finding::Illegal { counterexample, .. } = &report.finding {
             let typed = Typed::new(history, model);
             let part = erased::part(&typed, &counterexample.positions, counterexample.cut);
             for (number, order) in (1..).zip(partial(&part, &typed)) {

@@ -20,19 +20,18 @@ pub use history::{bank_history, queue_history};
 
 use calls::{Role, Value};
 
-use crate::checker::Cost;
 use crate::explain::excerpt;
 use crate::format::Document;
 use crate::format::datum::Datum;
 use crate::history::Operation;
-use crate::judge::{Finding, Judgement};
+use crate::report::{Finding, Report};
 use crate::token::{Names, Token};
 
 /// A workload, which determines the invariant that is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Workload {
-    /// Every read of a bank has the same total. [`judge_with_accounts`] also checks its accounts.
+    /// Every read of a bank has the same total.
     Bank {
         /// The expected total, or `None` to use the total that most reads have.
         total: Option<i64>,
@@ -61,18 +60,6 @@ pub enum Workload {
     UniqueIds,
     /// A read that sees a write sees every write that returned before that one was invoked.
     Comments,
-}
-
-/// A verdict, and remarks on it.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Report {
-    /// The verdict. A legal verdict does not include an order.
-    pub judgement: Judgement,
-    /// The kinds of violations, and how often each occurs.
-    pub violations: BTreeMap<&'static str, usize>,
-    /// Notes on what the verdict assumes or tolerates.
-    pub notes: Vec<String>,
 }
 
 /// An operation, and its position in the history.
@@ -138,40 +125,22 @@ impl<'a> Key<'a> {
     }
 }
 
-/// Judges a history that [`Workload::read`] has read for the same workload.
-#[must_use]
-pub fn judge(document: &Document<Call>, workload: Workload) -> Report {
-    judge_with_accounts(document, workload, None)
-}
-
 /// Converts the `:accounts` of a bank's test map to tokens, using the `names` of its history.
 pub fn accounts(listed: &[Datum], names: &mut Names) -> BTreeSet<Token> {
     listed.iter().filter_map(|account| calls::account(account, names)).collect()
 }
 
-/// Like [`judge`], but if [`accounts`] are given, a bank's reads must not contain any other
-/// account.
+/// Judges a history that [`Workload::read`] has read for the same workload.
+///
+/// Counters and the registers of [`Workload::LongFork`] start with the value `initial`. The other
+/// workloads ignore it, and so do counters if it is not a number. If [`accounts`] are given, a bank's
+/// reads must not contain any other account.
 #[must_use]
-pub fn judge_with_accounts(
+pub fn judge(
     document: &Document<Call>,
     workload: Workload,
-    accounts: Option<&BTreeSet<Token>>,
-) -> Report {
-    judge_all(document, workload, accounts, None)
-}
-
-/// Like [`judge`], for counters or for the registers of [`Workload::LongFork`] that start with the
-/// value `initial`. The other workloads ignore `initial`, and so do counters if it is not a number.
-#[must_use]
-pub fn judge_from(document: &Document<Call>, initial: Option<Token>, workload: Workload) -> Report {
-    judge_all(document, workload, None, initial)
-}
-
-fn judge_all(
-    document: &Document<Call>,
-    workload: Workload,
-    accounts: Option<&BTreeSet<Token>>,
     initial: Option<Token>,
+    accounts: Option<&BTreeSet<Token>>,
 ) -> Report {
     let start = Instant::now();
     let history = &document.operations;
@@ -215,14 +184,8 @@ fn judge_all(
     };
     let operations = history.iter().filter(|it| !it.action.failed);
     let unknown = operations.clone().filter(|it| !it.is_known()).count();
-    let judgement = Judgement {
-        finding,
-        operations: operations.count(),
-        unknown,
-        elapsed,
-        cost: Cost::default(),
-    };
-    Report { judgement, violations: findings.counts, notes: findings.notes }
+    let report = Report::new(finding, (operations.count(), unknown), elapsed);
+    Report { violations: findings.counts, notes: findings.notes, ..report }
 }
 
 fn illegal(document: &Document<Call>, findings: &Findings<'_>) -> Finding {

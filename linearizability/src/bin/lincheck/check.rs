@@ -10,16 +10,18 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use lincheck::{Budget, MemoryLimit, ResourceLimits};
+use lincheck::Budget;
+use lincheck::format::Format;
 
 use crate::assumptions::Assumptions;
 use crate::folder::{self, Inputs};
-use crate::names::{FormatName, LevelName, ModelName};
-use crate::output::{complain, progress, read, read_start, say, size};
+use crate::input::{read, read_start, size};
+use crate::names::{LevelName, ModelName};
+use crate::output::{complain, progress, say};
 use crate::process::{Whose, cpu_seconds, peak_bytes, resident_bytes};
 use crate::report::{as_json, as_junit};
 use crate::source::{LongFile, Source};
-use crate::subject::{Answer, Known, Question, decide, model_of};
+use crate::subject::{Judged, Known, Options, decide, model_of};
 use crate::{text, ticker};
 
 #[derive(Args)]
@@ -40,7 +42,7 @@ pub(crate) struct Common {
     level: Option<LevelName>,
     /// The format of the files [default: detected from their content]
     #[arg(long, value_enum)]
-    format: Option<FormatName>,
+    format: Option<Format>,
     /// Give up on a file after this time, and report it as undecided
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
@@ -94,7 +96,7 @@ pub(crate) struct Checked {
 
 /// The verdict on one file, and the resources that the check used.
 pub(crate) struct Decided {
-    pub(crate) answer: Answer,
+    pub(crate) answer: Judged,
     /// Wall time from opening the file to the verdict with its evidence.
     pub(crate) total: Duration,
     /// Processor time over the same interval as `total`.
@@ -104,13 +106,13 @@ pub(crate) struct Decided {
 }
 
 impl Decided {
-    fn new(mut answer: Answer, start: Instant, cpu_seconds: f64) -> Self {
-        answer.notes.extend(text::advice(&answer));
+    fn new(mut answer: Judged, start: Instant, cpu_seconds: f64) -> Self {
+        answer.report.notes.extend(text::advice(&answer));
         Self { answer, total: start.elapsed(), cpu_seconds, peak_bytes: peak_bytes() }
     }
 
     pub(crate) fn verdict(&self) -> &'static str {
-        self.answer.judgement.finding.name()
+        self.answer.report.finding.name()
     }
 }
 
@@ -137,8 +139,7 @@ fn bytes(text: &str) -> Result<u64, String> {
 pub(crate) fn run(arguments: &Check) -> u8 {
     let Check { junit, json_file, common } = arguments;
     let inputs = Inputs::of(&common.files);
-    let (checked, mut reported) =
-        check_all(common, &inputs, false, junit.is_some() || json_file.is_some());
+    let (checked, mut reported) = check_all(common, &inputs, false);
     if let Some(path) = junit {
         reported = reported.and(write(path, &as_junit(&checked, &inputs)));
     }
@@ -151,7 +152,7 @@ pub(crate) fn run(arguments: &Check) -> u8 {
 /// Runs `explain` and returns the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
     let (checked, reported) =
-        check_all(&arguments.common, &Inputs::of(&arguments.common.files), true, false);
+        check_all(&arguments.common, &Inputs::of(&arguments.common.files), true);
     finish(&checked, reported)
 }
 
@@ -168,12 +169,11 @@ fn check_all(
     common: &Common,
     inputs: &Inputs,
     evidence: bool,
-    reports: bool,
 ) -> (Vec<Checked>, Result<(), String>) {
     let files = &inputs.files;
     let threads = common.threads.or(std::thread::available_parallelism().ok());
     let budget = Budget { time: common.timeout, memory: common.max_memory, ..Budget::unlimited() };
-    let question = Question {
+    let options = Options {
         model: common.model.or(common.model_program.as_ref().map(|_| ModelName::Program)),
         program: common.model_program.clone(),
         omitted_fields: common.omit_fields.clone(),
@@ -183,7 +183,6 @@ fn check_all(
         budget: budget.with_threads(threads.unwrap_or(NonZeroUsize::MIN)),
         page: common.html.is_some(),
         evidence,
-        reports: common.json || reports,
     };
     let mut checked = Vec::new();
     let mut reported = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));
@@ -196,9 +195,9 @@ fn check_all(
             progress(&format!("{} of {}: {file}", number + 1, files.len()));
         }
     };
-    let check = |file: &str, question: &Question| {
+    let check = |file: &str, options: &Options| {
         let known = Arc::new(Known::default());
-        let check = || check_in_time(file, question, &known);
+        let check = || check_in_time(file, options, &known);
         let result = if is_watched { ticker::during(file, &known, check) } else { check() };
         Checked {
             file: file.to_owned(),
@@ -222,7 +221,7 @@ fn check_all(
         reported = std::mem::replace(&mut reported, Ok(())).and(written);
         checked.push(one);
     };
-    in_order(files, &question, announce, check, &mut take);
+    in_order(files, &options, announce, check, &mut take);
     let last = if common.json {
         format!("{}\n", as_json(&checked, inputs))
     } else {
@@ -238,21 +237,21 @@ fn check_all(
 /// applies to the whole process.
 fn in_order(
     files: &[String],
-    question: &Question,
+    options: &Options,
     announce: impl Fn(usize, &str) + Sync,
-    check: impl Fn(&str, &Question) -> Checked + Sync,
+    check: impl Fn(&str, &Options) -> Checked + Sync,
     take: &mut impl FnMut(Checked),
 ) {
-    let workers = question.budget.threads.get();
-    if workers == 1 || files.len() < workers || question.budget.memory.is_some() {
+    let workers = options.budget.threads.get();
+    if workers == 1 || files.len() < workers || options.budget.memory.is_some() {
         for (number, file) in files.iter().enumerate() {
             announce(number, file);
-            take(check(file, question));
+            take(check(file, options));
         }
         return;
     }
-    let budget = question.budget.with_threads(NonZeroUsize::MIN);
-    let question = Question { budget, ..question.clone() };
+    let budget = options.budget.with_threads(NonZeroUsize::MIN);
+    let options = Options { budget, ..options.clone() };
     // The lock is held while a file is announced, so that the announcements appear in file order.
     let next = Mutex::new(0);
     let begin = || {
@@ -266,10 +265,10 @@ fn in_order(
     let (send, receive) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..workers {
-            let (send, begin, check, question) = (send.clone(), &begin, &check, &question);
+            let (send, begin, check, options) = (send.clone(), &begin, &check, &options);
             scope.spawn(move || {
                 while let Some((number, file)) = begin() {
-                    if send.send((number, check(file, question))).is_err() {
+                    if send.send((number, check(file, options))).is_err() {
                         break;
                     }
                 }
@@ -350,9 +349,9 @@ const GRACE_MIN: Duration = Duration::from_millis(2);
 /// The search watches the clock itself and reports how far it got. Other phases, such as splitting
 /// a history by key, replaying an order or freeing memory, may still be running at the deadline.
 /// The thread is then abandoned: it ends when it next checks the limits, or when the process exits.
-fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<Decided, String> {
-    let Some(time) = question.budget.time else {
-        return check_file(file, question, known);
+fn check_in_time(file: &str, options: &Options, known: &Arc<Known>) -> Result<Decided, String> {
+    let Some(time) = options.budget.time else {
+        return check_file(file, options, known);
     };
     let wait = time.saturating_add((time / 100).max(GRACE_MIN));
     let (start, cpu_start) = (Instant::now(), cpu_seconds(Whose::AllThreads));
@@ -360,26 +359,26 @@ fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<
     let worker = {
         let (path, known) = (file.to_owned(), Arc::clone(known));
         // Give the worker slightly less time, so that it can still report how far it got.
-        let budget = Budget { time: Some(time.saturating_sub(time / 50)), ..question.budget };
-        let asked = Question { budget, ..question.clone() };
+        let budget = Budget { time: Some(time.saturating_sub(time / 50)), ..options.budget };
+        let asked = Options { budget, ..options.clone() };
         std::thread::spawn(move || send.send(check_file(&path, &asked, &known)).is_ok())
     };
     match receive.recv_timeout(wait) {
         Ok(decided) => decided,
         Err(RecvTimeoutError::Timeout) => {
-            let asked = match (known.question.get(), question.model) {
+            let asked = match (known.asked.get(), options.model) {
                 (Some(known), _) => Some(*known),
-                (None, Some(model)) => Some((model, question.level.unwrap_or(model.level()))),
+                (None, Some(model)) => Some((model, options.level.unwrap_or(model.level()))),
                 // Reading a pipe again would block again.
                 (None, None) if size(file).is_none() => None,
                 (None, None) => {
                     let start = read_start(file).map_err(|error| error.to_string())?;
-                    Some(model_of(&start, question)?)
+                    Some(model_of(&start, options)?)
                 }
             };
             let reason = "time ran out outside of the search";
             let operations = known.operations.get().copied().unwrap_or_default();
-            let answer = Answer::given_up(asked, operations, time, reason);
+            let answer = Judged::given_up(asked, operations, time, reason);
             Ok(Decided::new(answer, start, cpu_seconds(Whose::AllThreads) - cpu_start))
         }
         Err(RecvTimeoutError::Disconnected) => match worker.join() {
@@ -389,17 +388,16 @@ fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<
     }
 }
 
-fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided, String> {
-    let limit = question.budget.memory.map(|most| MemoryLimit { most, held: resident_bytes });
-    let limits = ResourceLimits::new(question.budget.time, limit);
-    let alone = question.budget.threads.get() > 1;
+fn check_file(file: &str, options: &Options, known: &Known) -> Result<Decided, String> {
+    let limits = options.budget.start_measuring(resident_bytes);
+    let alone = options.budget.threads.get() > 1;
     let whose = if alone { Whose::AllThreads } else { Whose::ThisThread };
     let (start, cpu_start) = (Instant::now(), cpu_seconds(whose));
     if file != "-" && Path::new(file).is_dir() {
         return Err(folder::why_empty(Path::new(file)));
     }
-    let in_pieces = LongFile::open(file, question.format)
-        .map(|long| decide(file, Source::Lines(&long), question, &limits, known));
+    let in_pieces = LongFile::open(file, options.format)
+        .map(|long| decide(file, Source::Lines(&long), options, &limits, known));
     let is_too_large =
         || limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
     let answer = match in_pieces {
@@ -408,13 +406,13 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
         None if is_too_large() => {
             let start = read_start(file).map_err(|error| error.to_string())?;
             let reason = "memory ran out before the file was read";
-            Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
+            Judged::given_up(Some(model_of(&start, options)?), (0, 0), Duration::ZERO, reason)
         }
         // If reading in pieces failed, read the whole file: it may turn out to have a different
         // format.
         Some(Err(_)) | None => {
             let bytes = read(file).map_err(|error| error.to_string())?;
-            decide(file, Source::Bytes(&bytes), question, &limits, known)?
+            decide(file, Source::Bytes(&bytes), options, &limits, known)?
         }
     };
     Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start))

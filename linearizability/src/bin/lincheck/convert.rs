@@ -3,10 +3,11 @@
 
 use clap::{Args, ValueEnum};
 use lincheck::format::record::Entry;
-use lincheck::format::{binary, json_lines};
+use lincheck::format::{Format, binary, json_lines};
 
-use crate::names::FormatName;
-use crate::output::{complain, read, write};
+use crate::input::read;
+use crate::json_origin;
+use crate::output::{complain, write};
 use crate::pairs::{Pairs, Reading};
 use crate::source::Source;
 
@@ -17,7 +18,7 @@ pub(crate) struct Convert {
     to: Target,
     /// The format of the input [default: detected from its content]
     #[arg(long, value_enum)]
-    format: Option<FormatName>,
+    format: Option<Format>,
     /// The meaning of values of the form [a b] in a Jepsen history [default: they stay as they are,
     /// unless the operations show that they hold keys]
     #[arg(long, value_enum, value_name = "MEANING")]
@@ -52,7 +53,7 @@ pub(crate) fn run(arguments: &Convert) -> u8 {
 fn convert(arguments: &Convert) -> Result<(), String> {
     let Convert { to, format, pairs, from, into } = arguments;
     let bytes = read(from).map_err(|error| format!("{from}: {error}"))?;
-    let sink = FormatName::attempt(*format, &bytes, |format| {
+    let sink = json_origin::with_format(*format, &bytes, |format| {
         let mut sink = Sink::new(*to);
         let source = Source::Bytes(&bytes);
         let reading = Reading::of(*pairs, false, format, source);

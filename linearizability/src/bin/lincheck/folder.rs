@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::guess::Sample;
-use crate::names::FormatName;
-use crate::output::read_start;
+use crate::input::read_start;
+use crate::json_origin;
 use crate::store::{SETTINGS, read_settings};
 
 /// The files to which Jepsen writes copies of the same history, in order of preference.
@@ -168,7 +168,7 @@ fn has_events(file: &Path) -> bool {
     let text = String::from_utf8_lossy(&start);
     let is_data = text.trim_start().starts_with(['{', '[', '(']);
     is_data && ["\"invoke\"", ":invoke"].iter().any(|word| text.contains(word))
-        || FormatName::attempt(None, &start, |format| Ok(Sample::has_event(format, &start)))
+        || json_origin::with_format(None, &start, |format| Ok(Sample::has_event(format, &start)))
             == Ok(true)
 }
 

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
+use lincheck::format::Format;
 use lincheck::format::Problem;
 use lincheck::format::datum::Datum;
 use lincheck::format::jepsen;
 use lincheck::format::record::{Entry, Kind, Record};
 
-use crate::names::{FormatName, LevelName, ModelName};
+use crate::names::{LevelName, ModelName};
 use crate::order;
 use crate::pairs::Pairs;
 use crate::source::Source;
@@ -69,12 +70,12 @@ impl Sample {
     /// Reads as much of a history as is needed to infer the model and the level, unless they are
     /// `given`.
     pub(crate) fn of(
-        format: FormatName,
+        format: Format,
         source: Source<'_>,
         pairs: Pairs,
         given: (Option<ModelName>, Option<LevelName>),
     ) -> Result<Self, String> {
-        let mut sample = Self { is_porcupine: format == FormatName::Porcupine, ..Self::default() };
+        let mut sample = Self { is_porcupine: format == Format::Porcupine, ..Self::default() };
         let read = source.read(format, pairs, &mut |_, entry| {
             let Entry::Event(record) = entry else { return Ok(()) };
             sample.add(&record);
@@ -93,7 +94,7 @@ impl Sample {
     }
 
     /// Returns whether the start of a file contains at least one event.
-    pub(crate) fn has_event(format: FormatName, start: &[u8]) -> bool {
+    pub(crate) fn has_event(format: Format, start: &[u8]) -> bool {
         let mut found = false;
         // This error only serves to stop the reader, and is ignored.
         let _ = format.read(start, &mut |_, entry| {

@@ -2,8 +2,7 @@
 //! syntax, but differ in how events are ordered, in their assumptions and in their default levels.
 //! The decision depends only on the fields of the events, never on the layout of the file.
 
-use std::borrow::Cow;
-
+use lincheck::format::Format;
 use serde_json::{Deserializer, Map, Value};
 
 type Object = Map<String, Value>;
@@ -15,14 +14,26 @@ const NATIVE_FIELDS: [&str; 9] =
 /// The maximum number of events that are inspected to detect the format, before the file is parsed.
 pub(crate) const EVENTS_MAX: usize = 1_000;
 
-/// Drops the zero bytes of UTF-16, which leaves the ASCII names of the fields.
-fn narrow(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match bytes {
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
-            bytes.iter().copied().filter(|it| *it != 0).collect()
-        }
-        _ => bytes.into(),
+/// Calls `attempt` with the given format, or else with the format detected from the content.
+///
+/// JSON lines are read as a Jepsen history if they clearly are one, or if they look like one and
+/// cannot be read as lincheck's own format.
+pub(crate) fn with_format<T>(
+    given: Option<Format>,
+    bytes: &[u8],
+    mut attempt: impl FnMut(Format) -> Result<T, String>,
+) -> Result<T, String> {
+    let format =
+        given.or_else(|| Format::detect(bytes)).ok_or_else(|| Format::why_undetected(bytes))?;
+    if given.is_some() || format != Format::JsonLines {
+        return attempt(format);
     }
+    if is_jepsens(bytes) {
+        return attempt(Format::JepsenJson);
+    }
+    attempt(format).or_else(|error| {
+        if may_be_jepsens(bytes) { attempt(Format::JepsenJson) } else { Err(error) }
+    })
 }
 
 /// Iterates over the JSON objects in `bytes`, and stops at the first malformed one.
@@ -58,8 +69,8 @@ fn has_jepsens_mark(event: &Object) -> bool {
 /// Returns whether the bytes look like a Jepsen history: either the first event has no time, or
 /// some event has a feature of Jepsen's format and no event has a field that is specific to
 /// lincheck.
-pub(crate) fn is_jepsens(bytes: &[u8]) -> bool {
-    let events: Vec<Object> = objects(&narrow(bytes)).take(EVENTS_MAX).collect();
+fn is_jepsens(bytes: &[u8]) -> bool {
+    let events: Vec<Object> = objects(bytes).take(EVENTS_MAX).collect();
     let Some(first) = events.first().filter(|it| !it.contains_key("conventions")) else {
         return false;
     };
@@ -69,8 +80,7 @@ pub(crate) fn is_jepsens(bytes: &[u8]) -> bool {
 }
 
 /// Whether a file that is not valid in lincheck's format should be tried as Jepsen's.
-pub(crate) fn may_be_jepsens(bytes: &[u8]) -> bool {
-    let bytes = narrow(bytes);
-    objects(&bytes).next().is_some_and(|it| it.contains_key("index"))
-        || objects(&bytes).any(|it| is_of_nemesis(&it))
+fn may_be_jepsens(bytes: &[u8]) -> bool {
+    objects(bytes).next().is_some_and(|it| it.contains_key("index"))
+        || objects(bytes).any(|it| is_of_nemesis(&it))
 }

@@ -8,6 +8,7 @@ mod coverage;
 mod folder;
 mod generate;
 mod guess;
+mod input;
 mod json_origin;
 mod merge;
 mod names;

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
 
 use clap::Args;
+use lincheck::format::Format;
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind};
 
 use crate::convert::{Sink, Target};
-use crate::names::FormatName;
+use crate::input::read;
 use crate::order::{self, MARK};
-use crate::output::{complain, read, write};
+use crate::output::{complain, write};
 
 #[derive(Args)]
 pub(crate) struct Merge {
@@ -77,7 +78,7 @@ fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
 fn read_log(log: &str) -> Result<VecDeque<Entry>, String> {
     let bytes = read(log).map_err(|error| error.to_string())?;
     let (mut entries, mut clocks) = (Vec::new(), HashMap::new());
-    let read = FormatName::JsonLines.read(&bytes, &mut |line, entry| {
+    let read = Format::JsonLines.read(&bytes, &mut |line, entry| {
         if let Entry::Event(record) = &entry
             && let Some(before) = clocks.insert(record.process, record.time)
             && before > record.time

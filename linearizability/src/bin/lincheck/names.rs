@@ -1,13 +1,10 @@
-//! The command-line names of the models, levels and formats.
+//! The command-line names of the models and levels.
 
 use clap::ValueEnum;
-use lincheck::format::dialect::Each;
-use lincheck::format::{Format, FormatError, Vocabulary, jepsen_json, json_lines};
+use lincheck::format::Vocabulary;
 use lincheck::levels::causal::Causality;
 use lincheck::levels::isolation::Isolation;
 use lincheck::levels::session::Guarantee;
-
-use crate::json_origin;
 
 /// Returns the name by which a value is given on the command line.
 pub(crate) fn name(value: impl ValueEnum + Copy) -> String {
@@ -284,68 +281,5 @@ impl LevelName {
             (false, true) => format!("satisfies {name}"),
             (false, false) => format!("violates {name}"),
         }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum FormatName {
-    /// One JSON object per event and line
-    JsonLines,
-    /// Jepsen's jepsen.log or history.txt
-    JepsenLog,
-    /// Jepsen's history.edn
-    JepsenEdn,
-    /// A Jepsen history in JSON, as elle-cli reads it
-    JepsenJson,
-    /// Porcupine's key-value text
-    Porcupine,
-    /// A compact binary form of any of these
-    Binary,
-}
-
-impl FormatName {
-    pub(crate) const fn of(format: Format) -> Self {
-        match format {
-            Format::JsonLines => Self::JsonLines,
-            Format::JepsenLog => Self::JepsenLog,
-            Format::JepsenEdn => Self::JepsenEdn,
-            Format::Porcupine => Self::Porcupine,
-            Format::Binary => Self::Binary,
-        }
-    }
-
-    /// Calls `each` for every entry. Values of the form `[key value]` are not split into a key and
-    /// a value.
-    pub(crate) fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-        match self {
-            Self::JsonLines => json_lines::read_any_layout(bytes, each),
-            Self::JepsenLog => Format::JepsenLog.read_unsplit(bytes, each),
-            Self::JepsenEdn => Format::JepsenEdn.read_unsplit(bytes, each),
-            Self::JepsenJson => jepsen_json::read_unsplit(bytes, each),
-            Self::Porcupine => Format::Porcupine.read_unsplit(bytes, each),
-            Self::Binary => Format::Binary.read(bytes, each),
-        }
-    }
-
-    /// Calls `attempt` with the given format, or else with the format detected from the content.
-    ///
-    /// JSON lines are read as a Jepsen history if they clearly are one, or if they look like one and
-    /// cannot be read as lincheck's own format.
-    pub(crate) fn attempt<T>(
-        given: Option<Self>,
-        bytes: &[u8],
-        mut attempt: impl FnMut(Self) -> Result<T, String>,
-    ) -> Result<T, String> {
-        let detected = || Format::detect(bytes).map(Self::of);
-        let format = given.or_else(detected).ok_or_else(|| Format::why_undetected(bytes))?;
-        if given.is_some() || format != Self::JsonLines {
-            return attempt(format);
-        }
-        if json_origin::is_jepsens(bytes) {
-            return attempt(Self::JepsenJson);
-        }
-        attempt(format).or_else(|error| {
-            if json_origin::may_be_jepsens(bytes) { attempt(Self::JepsenJson) } else { Err(error) }
-        })
     }
 }

@@ -7,9 +7,8 @@
 use clap::ValueEnum;
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind, Record};
-use lincheck::format::{Problem, jepsen};
+use lincheck::format::{Format, Problem, jepsen};
 
-use crate::names::FormatName;
 use crate::source::Source;
 
 /// The operations of the built-in models that take no argument. The `k` in their value `[k nil]` can only be a key.
@@ -53,7 +52,7 @@ impl Reading {
     pub(crate) fn of(
         given: Option<Pairs>,
         is_opaque: bool,
-        format: FormatName,
+        format: Format,
         source: Source<'_>,
     ) -> Self {
         if let Some(given) = given {

@@ -1,14 +1,13 @@
 //! Formats the verdicts as JSON and as `JUnit` XML.
 
-use lincheck::judge::Finding;
-use lincheck::junit::{Case, Child, Suite};
-use lincheck::levels::isolation::{Anomaly, Dependency, Isolation};
+use lincheck::{Anomaly, Dependency, Finding};
+use quick_junit::{NonSuccessKind, TestCase, TestCaseStatus, TestSuite};
 use serde_json::{Value, json};
 
 use crate::check::{Checked, Decided};
 use crate::folder::Inputs;
 use crate::names::name;
-use crate::subject::{Answer, Placed};
+use crate::subject::{Judged, Placed};
 use crate::text;
 
 pub(crate) fn as_json(checked: &[Checked], inputs: &Inputs) -> Value {
@@ -28,48 +27,40 @@ pub(crate) fn as_json(checked: &[Checked], inputs: &Inputs) -> Value {
 }
 
 fn history(file: &str, decided: &Decided) -> Value {
-    let answer @ Answer { asked, judgement, warning, notes, .. } = &decided.answer;
-    let (reason, counterexample) = match answer.reported() {
-        Finding::Legal(_) => (Value::Null, Value::Null),
-        Finding::Undecided { reason } => (json!(reason), Value::Null),
-        Finding::Illegal { key, first_line, listing, explanation, .. } => (
-            json!(explanation.summary),
-            json!({
-                "key": key,
-                "first_line": first_line,
-                "operations": listing.lines().collect::<Vec<_>>(),
-                "prose": explanation.prose,
-                "picture": explanation.picture,
-            }),
-        ),
+    let answer @ Judged { asked, report, .. } = &decided.answer;
+    let counterexample = match &report.finding {
+        Finding::Legal(_) | Finding::Undecided { .. } => Value::Null,
+        Finding::Illegal { key, first_line, listing, explanation, .. } => json!({
+            "key": key,
+            "first_line": first_line,
+            "operations": listing.lines().collect::<Vec<_>>(),
+            "prose": explanation.prose,
+            "picture": explanation.picture,
+        }),
     };
     json!({
         "file": file,
         "model": asked.map(|(model, _)| name(model)),
         "level": asked.map(|(_, level)| name(level)),
-        "operations": judgement.operations,
-        "unknown": judgement.unknown,
-        "verdict": judgement.finding.name(),
-        "seconds": judgement.elapsed.as_secs_f64(),
+        "operations": report.operations,
+        "unknown": report.unknown,
+        "verdict": report.finding.name(),
+        "seconds": report.elapsed.as_secs_f64(),
         "cpu_seconds": decided.cpu_seconds,
         "peak_bytes": decided.peak_bytes,
-        "reason": reason,
-        "warning": warning,
+        "reason": report.finding.reason(),
+        "warning": report.warning,
         "counterexample": counterexample,
         "total_seconds": decided.total.as_secs_f64(),
-        "notes": notes,
-        "anomalies": answer.anomalies.iter().map(anomaly).collect::<Vec<_>>(),
-        "rules_out": levels(&answer.ruled_out),
-        "violations": answer.violations,
+        "notes": report.notes,
+        "anomalies": report.anomalies.iter().map(anomaly).collect::<Vec<_>>(),
+        "rules_out": report.ruled_out,
+        "violations": report.violations,
         "order": answer.order.as_ref().map(|order| json!({
             "complete": answer.is_legal(),
             "operations": order.iter().map(placed).collect::<Vec<_>>(),
         })),
     })
-}
-
-fn levels(levels: &[Isolation]) -> Value {
-    levels.iter().map(|level| level.name()).collect()
 }
 
 fn anomaly(anomaly: &Anomaly) -> Value {
@@ -84,7 +75,7 @@ fn anomaly(anomaly: &Anomaly) -> Value {
         "summary": anomaly.summary,
         "prose": anomaly.prose,
         "cycle": anomaly.cycle.iter().map(|it| edge(it, (line(it.from), line(it.to)))).collect::<Vec<_>>(),
-        "rules_out": levels(&anomaly.rules_out),
+        "rules_out": anomaly.rules_out,
     })
 }
 
@@ -96,38 +87,36 @@ fn placed(Placed { line, process, key, operation, state }: &Placed) -> Value {
 /// was rejected or is undecided is an error. Notes become the output of their test case, and the
 /// list of skipped files becomes the output of the suite.
 pub(crate) fn as_junit(checked: &[Checked], inputs: &Inputs) -> String {
-    let (cases, output) = (checked.iter().map(case).collect(), output(inputs.skipped_text()));
-    Suite { name: "lincheck", cases, counts_skipped: false, output }.to_string()
+    let mut suite = TestSuite::new("lincheck");
+    suite.add_test_cases(checked.iter().map(case));
+    suite.system_out = Some(inputs.skipped_text()).filter(|it| !it.is_empty()).map(Into::into);
+    let mut document = quick_junit::Report::new("lincheck");
+    let xml = document.add_test_suite(suite).to_string().expect("writing to memory cannot fail");
+    // XML cannot hold these two characters, and the library leaves them in.
+    xml.replace(['\u{fffe}', '\u{ffff}'], "")
 }
 
-fn case(one: &Checked) -> Case {
-    let (level, time) = one.result.as_ref().map_or((String::new(), 0.0), |decided| {
-        let seconds = decided.answer.judgement.elapsed.as_secs_f64();
-        (decided.answer.asked.map(|(_, level)| name(level)).unwrap_or_default(), seconds)
-    });
-    let about = |kind: &str, message: &str| {
-        vec![("type", kind.to_owned()), ("message", message.to_owned())]
+fn case(one: &Checked) -> TestCase {
+    let problem = |kind, name: &str, message: &str| {
+        let mut status = TestCaseStatus::non_success(kind);
+        status.set_type(name).set_message(message);
+        status
     };
-    let problem = match one.result.as_ref().map(|decided| decided.answer.reported()) {
-        Err(error) => Some(Child::error(about("unusable", error), String::new())),
-        Ok(Finding::Legal(_)) => None,
-        Ok(Finding::Undecided { reason }) => {
-            Some(Child::error(about("undecided", reason), String::new()))
-        }
+    let answer = one.result.as_ref().map(|decided| &decided.answer);
+    let status = match answer.map(|it| &it.report.finding) {
+        Err(error) => problem(NonSuccessKind::Error, "unusable", error),
+        Ok(Finding::Legal(_)) => TestCaseStatus::success(),
+        Ok(Finding::Undecided { reason }) => problem(NonSuccessKind::Error, "undecided", reason),
         Ok(Finding::Illegal { listing, explanation, .. }) => {
-            let text = format!("{listing}\n{}", explanation.prose);
-            Some(Child::failure(about("illegal", &explanation.summary), text))
+            let mut status = problem(NonSuccessKind::Failure, "illegal", &explanation.summary);
+            status.set_description(format!("{listing}\n{}", explanation.prose));
+            status
         }
     };
-    let remarks = one.result.as_ref().map(|it| text::remarks(&it.answer)).unwrap_or_default();
-    let attributes = vec![
-        ("classname", format!("lincheck {level}")),
-        ("name", one.file.clone()),
-        ("time", format!("{time:.6}")),
-    ];
-    Case { attributes, children: problem.into_iter().chain(output(remarks)).collect() }
-}
-
-fn output(text: String) -> Option<Child> {
-    (!text.is_empty()).then(|| Child::output(text))
+    let level = answer.ok().and_then(|it| it.asked).map(|(_, level)| name(level));
+    let mut case = TestCase::new(&one.file, status);
+    case.set_classname(format!("lincheck {}", level.unwrap_or_default()));
+    case.set_time(answer.map(|it| it.report.elapsed).unwrap_or_default());
+    case.system_out = answer.map(text::remarks).ok().filter(|it| !it.is_empty()).map(Into::into);
+    case
 }

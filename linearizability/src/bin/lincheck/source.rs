@@ -8,11 +8,10 @@ use std::io::{Read as _, Seek as _};
 
 use lincheck::format::dialect::Each;
 use lincheck::format::json_lines::Reader;
-use lincheck::format::{FormatError, Problem, jepsen};
+use lincheck::format::{Format, FormatError, Problem, jepsen};
 
+use crate::input::{decoded, read_start, size};
 use crate::json_origin;
-use crate::names::FormatName;
-use crate::output::{read_start, size};
 use crate::pairs::Pairs;
 
 /// The minimum size of a file that is read in pieces. A shorter file is read whole.
@@ -32,12 +31,12 @@ impl Source<'_> {
     /// Calls `attempt` with the given format, or else with each format that the content may have.
     pub(crate) fn attempt<T>(
         self,
-        given: Option<FormatName>,
-        mut attempt: impl FnMut(FormatName) -> Result<T, String>,
+        given: Option<Format>,
+        mut attempt: impl FnMut(Format) -> Result<T, String>,
     ) -> Result<T, String> {
         match self {
-            Self::Bytes(bytes) => FormatName::attempt(given, bytes, attempt),
-            Self::Lines(_) => attempt(FormatName::JsonLines),
+            Self::Bytes(bytes) => json_origin::with_format(given, bytes, attempt),
+            Self::Lines(_) => attempt(Format::JsonLines),
         }
     }
 
@@ -45,7 +44,7 @@ impl Source<'_> {
     /// closure.
     pub(crate) fn read(
         self,
-        format: FormatName,
+        format: Format,
         pairs: Pairs,
         each: Each<'_>,
     ) -> Result<(), FormatError> {
@@ -71,13 +70,13 @@ pub(crate) struct LongFile {
 impl LongFile {
     /// Opens a file if it is long and its first lines are in lincheck's own format, with one event
     /// on each line. Returns `None` otherwise.
-    pub(crate) fn open(path: &str, given: Option<FormatName>) -> Option<Self> {
+    pub(crate) fn open(path: &str, given: Option<Format>) -> Option<Self> {
         let length = size(path).filter(|length| *length >= LONG_BYTES)?;
         let start = read_start(path).ok()?;
         let lines: Vec<&str> = str::from_utf8(&start).ok()?.lines().collect();
         let is_of_this_kind = lines.len() >= json_origin::EVENTS_MAX
             && lines.iter().all(|line| Reader::default().entry(line).is_ok())
-            && FormatName::attempt(given, &start, Ok) == Ok(FormatName::JsonLines);
+            && json_origin::with_format(given, &start, Ok) == Ok(Format::JsonLines);
         if !is_of_this_kind {
             return None;
         }
@@ -91,20 +90,23 @@ impl LongFile {
             problem: Problem::Syntax(cause.to_string()),
         };
         (&self.file).rewind().map_err(|error| failed(0, &error))?;
-        let (mut rest, mut reader) = ((&self.file).take(self.length), Reader::default());
-        let (mut unread, mut line) = (Vec::new(), 0);
-        while rest.limit() > 0 {
+        let mut file = (&self.file).take(self.length);
+        let mut rest = decoded(&mut file).map_err(|error| failed(0, &error))?;
+        let (mut reader, mut unread, mut line) = (Reader::default(), Vec::new(), 0);
+        let mut is_at_end = false;
+        while !is_at_end {
             let known = unread.len();
             let added = rest.by_ref().take(PIECE_BYTES).read_to_end(&mut unread);
-            if added.map_err(|error| failed(line, &error))? == 0 {
-                return Err(failed(line, &"the file has become shorter while it was read"));
-            }
+            is_at_end = added.map_err(|error| failed(line, &error))? == 0;
             let last_break = unread[known..].iter().rposition(|byte| *byte == b'\n');
-            let whole_lines = last_break.map_or(0, |at| known + at + 1);
-            let end = if rest.limit() == 0 { unread.len() } else { whole_lines };
+            let end = if is_at_end { known } else { last_break.map_or(0, |at| known + at + 1) };
             let text = str::from_utf8(&unread[..end]).map_err(|error| failed(line, &error))?;
             reader.lines(text, &mut line, each)?;
             unread.drain(..end);
+        }
+        drop(rest);
+        if file.limit() > 0 {
+            return Err(failed(line, &"the file has become shorter while it was read"));
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use clap::ValueEnum as _;
 use lincheck::format::datum::Datum;
 use lincheck::format::edn::Parser;
 
+use crate::input::read_start;
 use crate::names::{LevelName, ModelName};
-use crate::output::read_start;
 
 /// The file that names the model and the level of each history in its directory.
 pub(crate) const SETTINGS: &str = "lincheck.json";

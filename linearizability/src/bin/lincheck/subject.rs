@@ -1,4 +1,4 @@
-//! Checks one input against its model and level. Turns the bytes into a judgment and, on request,
+//! Checks one input against its model and level. Turns the bytes into a report and, on request,
 //! an HTML page.
 
 mod bounded;
@@ -10,7 +10,6 @@ mod transactions;
 mod workloads;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -18,18 +17,19 @@ use clap::ValueEnum as _;
 use lincheck::format::datum::Datum;
 use lincheck::format::dialect::Each;
 use lincheck::format::record::{Entry, Record};
-use lincheck::format::{Document, Fault, FormatError, Problem};
-use lincheck::judge::{Finding, Judgement};
-use lincheck::levels::isolation::{Anomaly, Isolation, Objects};
-use lincheck::page::{Details, Page};
+use lincheck::format::{Document, Fault, Format, FormatError, Problem};
+use lincheck::levels::isolation::Objects;
+use lincheck::page::Page;
 use lincheck::progress::Progress;
 use lincheck::workloads::Workload;
-use lincheck::{Budget, MemoryLimit, Operation, ResourceLimits, Shortage};
+use lincheck::{Budget, Operation, ResourceLimits, Shortage};
+use lincheck::{Finding, Report};
 
 use crate::assumptions::Assumptions;
 use crate::coverage::Coverage;
 use crate::guess::Sample;
-use crate::names::{FormatName, LevelName, ModelName, name};
+use crate::json_origin;
+use crate::names::{LevelName, ModelName, name};
 use crate::order::{self, Clock, Order};
 use crate::pairs::Reading;
 use crate::process::resident_bytes;
@@ -42,7 +42,7 @@ const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
 
 /// How an input is to be judged.
 #[derive(Clone)]
-pub(crate) struct Question {
+pub(crate) struct Options {
     /// The model, or `None` to infer it from the operations.
     pub(crate) model: Option<ModelName>,
     /// The shell command that implements the model `program`.
@@ -52,53 +52,39 @@ pub(crate) struct Question {
     /// The level, or `None` for the model's default level.
     pub(crate) level: Option<LevelName>,
     /// The format, or `None` to detect it from the content.
-    pub(crate) format: Option<FormatName>,
+    pub(crate) format: Option<Format>,
     pub(crate) assumptions: Assumptions,
     pub(crate) budget: Budget,
     /// Whether an HTML page was requested.
     pub(crate) page: bool,
     /// Whether all evidence is wanted: the order, and the anomalies that the level allows.
     pub(crate) evidence: bool,
-    /// Whether a report in JSON or XML is wanted.
-    pub(crate) reports: bool,
 }
 
-impl Question {
-    /// Returns a copy of the question that asks only for the verdict, without a page, evidence or
-    /// reports.
+impl Options {
+    /// Returns options that ask only for the verdict, without a page or evidence.
     fn bare(&self) -> Self {
-        Self { page: false, evidence: false, reports: false, ..self.clone() }
+        Self { page: false, evidence: false, ..self.clone() }
     }
 
     /// Determines how to interpret the pairs in an input.
-    fn pairs_of(&self, format: FormatName, source: Source<'_>) -> Reading {
+    fn pairs_of(&self, format: Format, source: Source<'_>) -> Reading {
         let is_opaque = self.model == Some(ModelName::Program);
         Reading::of(self.assumptions.pairs, is_opaque, format, source)
     }
 }
 
-/// A judgment on one input, with its notes, evidence and page.
-pub(crate) struct Answer {
+/// The report on one input, with its page and its order if they were requested.
+pub(crate) struct Judged {
     /// The model and the level that were checked. `None` if time ran out before enough input
     /// arrived to detect them.
     pub(crate) asked: Option<(ModelName, LevelName)>,
-    pub(crate) judgement: Judgement,
-    /// The finding for the JSON and XML reports, if it differs from that of `judgement`. These
-    /// reports keep the wording of an earlier release for compatibility.
-    reported: Option<Finding>,
-    /// A warning about violations that a legal verdict could hide.
-    pub(crate) warning: Option<String>,
-    /// Notes on the assumptions that the verdict depends on, and advice for an undecided verdict.
-    pub(crate) notes: Vec<String>,
+    pub(crate) report: Report,
     /// An assumption made by the model that a legal verdict may depend on.
     doubt: Option<Doubt>,
     /// Whether the verdict is undecided only because the search that enforces each client's own
     /// order gave up.
     is_tie_open: bool,
-    pub(crate) anomalies: Vec<Anomaly>,
-    pub(crate) ruled_out: Vec<Isolation>,
-    /// How often each invariant of a workload is violated.
-    pub(crate) violations: BTreeMap<&'static str, usize>,
     pub(crate) page: Option<Page>,
     /// The order of a legal history, or the longest partial one of an illegal history.
     pub(crate) order: Option<Vec<Placed>>,
@@ -114,67 +100,42 @@ pub(crate) struct Placed {
     pub(crate) state: Option<String>,
 }
 
-impl Answer {
-    fn new(asked: Option<(ModelName, LevelName)>, judgement: Judgement) -> Self {
-        Self {
-            asked,
-            judgement,
-            reported: None,
-            warning: None,
-            notes: Vec::new(),
-            doubt: None,
-            is_tie_open: false,
-            anomalies: Vec::new(),
-            ruled_out: Vec::new(),
-            violations: BTreeMap::new(),
-            page: None,
-            order: None,
-        }
+impl Judged {
+    fn new(asked: Option<(ModelName, LevelName)>, report: Report) -> Self {
+        Self { asked, report, doubt: None, is_tie_open: false, page: None, order: None }
     }
 
     /// Creates an undecided answer for a check that gave up after `elapsed`. The pair holds the
     /// number of operations that were read, and how many of them have an unknown outcome.
     pub(crate) fn given_up(
         asked: Option<(ModelName, LevelName)>,
-        (operations, unknown): (usize, usize),
+        counts: (usize, usize),
         elapsed: Duration,
         reason: &str,
     ) -> Self {
-        let given_up = Judgement::given_up::<()>(&[], elapsed, Shortage::Time);
         let finding = Finding::Undecided { reason: reason.to_owned() };
-        Self::new(asked, Judgement { finding, operations, unknown, ..given_up })
+        Self::new(asked, Report::new(finding, counts, elapsed))
     }
 
     /// Withdraws the verdict and its evidence.
     fn leave_undecided(&mut self, reason: String) {
-        self.judgement.finding = Finding::Undecided { reason };
-        (self.reported, self.warning, self.order) = (None, None, None);
-        self.anomalies.clear();
-        self.ruled_out.clear();
-        self.violations.clear();
-    }
-
-    /// Returns the finding to use in the JSON and XML reports.
-    pub(crate) fn reported(&self) -> &Finding {
-        self.reported.as_ref().unwrap_or(&self.judgement.finding)
+        let Report { operations, unknown, elapsed, .. } = self.report;
+        let notes = std::mem::take(&mut self.report.notes);
+        let bare = Report::new(Finding::Undecided { reason }, (operations, unknown), elapsed);
+        (self.report, self.order) = (Report { notes, ..bare }, None);
     }
 
     pub(crate) const fn is_legal(&self) -> bool {
-        matches!(self.judgement.finding, Finding::Legal(_))
+        matches!(self.report.finding, Finding::Legal(_))
     }
 
     pub(crate) const fn is_illegal(&self) -> bool {
-        matches!(self.judgement.finding, Finding::Illegal { .. })
+        matches!(self.report.finding, Finding::Illegal { .. })
     }
 
     /// Takes and renders the page, if one was requested and there is something to draw.
     pub(crate) fn take_html(&mut self) -> Option<String> {
-        let page = self.page.take()?;
-        let mut details = Details::of(&self.judgement);
-        details.notes = self.warning.iter().chain(&self.notes).cloned().collect();
-        details.anomalies.clone_from(&self.anomalies);
-        details.ruled_out.clone_from(&self.ruled_out);
-        Some(page.render_with(&details))
+        Some(self.page.take()?.render(&self.report))
     }
 }
 
@@ -182,7 +143,7 @@ impl Answer {
 #[derive(Default)]
 pub(crate) struct Known {
     /// The model and the level that are being checked.
-    pub(crate) question: OnceLock<(ModelName, LevelName)>,
+    pub(crate) asked: OnceLock<(ModelName, LevelName)>,
     /// The number of operations, and how many of them have an unknown outcome.
     pub(crate) operations: OnceLock<(usize, usize)>,
     pub(crate) progress: Progress,
@@ -223,16 +184,16 @@ impl From<FormatError> for Refusal {
     }
 }
 
-/// One check of one input: the question, the resolved model, level and format, and the limits.
+/// One check of one input: the options, the resolved model, level and format, and the limits.
 #[derive(Clone, Copy)]
 struct Asked<'a> {
-    question: &'a Question,
+    options: &'a Options,
     limits: &'a ResourceLimits,
     known: &'a Known,
     survey: &'a Survey,
     file: &'a str,
     source: Source<'a>,
-    format: FormatName,
+    format: Format,
     pairs: Reading,
     is_jepsen: bool,
     is_ordered_by_time: bool,
@@ -244,32 +205,32 @@ struct Asked<'a> {
 /// Judges one input.
 ///
 /// # Errors
-/// Returns the reason if the input is not a history, or cannot be checked as `question` asks.
+/// Returns the reason if the input is not a history, or cannot be checked as `options` ask.
 pub(crate) fn decide(
     file: &str,
     source: Source<'_>,
-    question: &Question,
+    options: &Options,
     limits: &ResourceLimits,
     known: &Known,
-) -> Result<Answer, String> {
+) -> Result<Judged, String> {
     let test_map = &TestMap::of(file);
     let (model, level) = store::settings(file)?;
-    let question = &Question {
-        model: question.model.or(model),
-        level: question
+    let options = &Options {
+        model: options.model.or(model),
+        level: options
             .level
-            .or(level.filter(|it| question.model.is_none_or(|model| model.has(*it)))),
-        ..question.clone()
+            .or(level.filter(|it| options.model.is_none_or(|model| model.has(*it)))),
+        ..options.clone()
     };
-    source.attempt(question.format, |format| {
-        let pairs = question.pairs_of(format, source);
-        let sample = Sample::of(format, source, pairs.first, (question.model, question.level))?;
-        let model = question.model.map_or_else(|| sample.model(), Ok)?;
-        let follows_test = question.level.is_none() && model.level().is_isolation();
+    source.attempt(options.format, |format| {
+        let pairs = options.pairs_of(format, source);
+        let sample = Sample::of(format, source, pairs.first, (options.model, options.level))?;
+        let model = options.model.map_or_else(|| sample.model(), Ok)?;
+        let follows_test = options.level.is_none() && model.level().is_isolation();
         let at = |level| {
-            known.question.get_or_init(|| (model, level));
+            known.asked.get_or_init(|| (model, level));
             let asked = Asked {
-                question,
+                options,
                 limits,
                 known,
                 survey: &Survey::default(),
@@ -288,15 +249,15 @@ pub(crate) fn decide(
         if follows_test && test_map.levels.len() + test_map.unknown.len() > 0 {
             return by_test_map(test_map, at);
         }
-        at(question.level.unwrap_or_else(|| sample.level(model)))
+        at(options.level.unwrap_or_else(|| sample.level(model)))
     })
 }
 
 /// Checks each level that a test map asks for, and returns the worst answer.
 fn by_test_map(
     test_map: &TestMap,
-    at: impl Fn(LevelName) -> Result<Answer, String>,
-) -> Result<Answer, String> {
+    at: impl Fn(LevelName) -> Result<Judged, String>,
+) -> Result<Judged, String> {
     let mut answers =
         test_map.levels.iter().map(|level| at(*level)).collect::<Result<Vec<_>, _>>()?;
     if !test_map.unknown.is_empty() {
@@ -317,6 +278,7 @@ fn by_test_map(
     let levels = test_map.levels.iter().map(|it| name(*it)).chain(test_map.unknown.iter().cloned());
     let levels = levels.collect::<Vec<_>>().join(", ");
     answer
+        .report
         .notes
         .push(format!("the test map in jepsen.log asks for {levels}; --level sets another level"));
     Ok(answer)
@@ -324,39 +286,35 @@ fn by_test_map(
 
 /// Returns the limits for an additional check: at most `time`, and at most half of the remaining
 /// time, so that the first verdict can still be reported before the deadline.
-fn spare(question: &Question, limits: &ResourceLimits, time: Option<Duration>) -> ResourceLimits {
+fn spare(options: &Options, limits: &ResourceLimits, time: Option<Duration>) -> ResourceLimits {
     let time = time.into_iter().chain(limits.left().map(|left| left / 2)).min();
-    let memory = question.budget.memory.map(|most| MemoryLimit { most, held: resident_bytes });
-    ResourceLimits::new(time, memory)
+    Budget { time, ..options.budget }.start_measuring(resident_bytes)
 }
 
 /// Determines the model and the level of a file from its first bytes.
 ///
 /// # Errors
 /// Fails if the model cannot be inferred from `start`.
-pub(crate) fn model_of(
-    start: &[u8],
-    question: &Question,
-) -> Result<(ModelName, LevelName), String> {
-    let sample = FormatName::attempt(question.format, start, |format| {
+pub(crate) fn model_of(start: &[u8], options: &Options) -> Result<(ModelName, LevelName), String> {
+    let sample = json_origin::with_format(options.format, start, |format| {
         let source = Source::Bytes(start);
         Sample::of(
             format,
             source,
-            question.pairs_of(format, source).first,
-            (question.model, question.level),
+            options.pairs_of(format, source).first,
+            (options.model, options.level),
         )
     });
-    let sample = match question.model {
+    let sample = match options.model {
         Some(_) => sample.unwrap_or_default(),
         None => sample?,
     };
-    let model = question.model.map_or_else(|| sample.model(), Ok)?;
-    Ok((model, question.level.unwrap_or_else(|| sample.level(model))))
+    let model = options.model.map_or_else(|| sample.model(), Ok)?;
+    Ok((model, options.level.unwrap_or_else(|| sample.level(model))))
 }
 
 impl Asked<'_> {
-    fn answer(&self) -> Result<Answer, String> {
+    fn answer(&self) -> Result<Judged, String> {
         let start = Instant::now();
         let (model, level) = (name(self.model), name(self.level));
         if !self.model.has(self.level) {
@@ -367,7 +325,7 @@ impl Asked<'_> {
         self.check_initial_value()?;
         match self.by_model() {
             Ok(answer) => {
-                let doubtful = self.question.model.is_none() && answer.is_illegal();
+                let doubtful = self.options.model.is_none() && answer.is_illegal();
                 let other = if doubtful { self.legal_otherwise() } else { None };
                 let Some(other) = other.map(name) else { return Ok(answer) };
                 Err(format!(
@@ -378,7 +336,7 @@ impl Asked<'_> {
             Err(Refusal::Unfit(error)) => Err(error),
             Err(Refusal::GivenUp(shortage, line)) => {
                 let reason = format!("{shortage} ran out while line {line} was read");
-                Ok(Answer::given_up(
+                Ok(Judged::given_up(
                     Some((self.model, self.level)),
                     (0, 0),
                     start.elapsed(),
@@ -391,7 +349,7 @@ impl Asked<'_> {
     /// Refuses an `--initial` that the model cannot start with.
     fn check_initial_value(&self) -> Result<(), String> {
         use ModelName::{Counter, Kv, LongFork, MultiRegister, Program, RwRegister};
-        let Some(initial) = self.question.assumptions.initial() else { return Ok(()) };
+        let Some(initial) = self.options.assumptions.initial() else { return Ok(()) };
         let (model, level) = (name(self.model), name(self.level));
         let applies = self.model.vocabulary().is_some()
             || matches!(self.model, Kv | Counter | MultiRegister | RwRegister | LongFork | Program);
@@ -420,12 +378,12 @@ impl Asked<'_> {
             [(ModelName::Item, ModelName::Kv), (ModelName::CasRegister, ModelName::Counter)];
         let (_, model) =
             others.into_iter().find(|(it, other)| *it == self.model && other.has(self.level))?;
-        let question = &self.question.bare();
-        let asked = Asked { question, model, known: &Known::default(), ..*self };
+        let options = &self.options.bare();
+        let asked = Asked { options, model, known: &Known::default(), ..*self };
         asked.by_model().ok()?.is_legal().then_some(model)
     }
 
-    fn by_model(&self) -> Result<Answer, Refusal> {
+    fn by_model(&self) -> Result<Judged, Refusal> {
         if let Some(bounds) = self.level.bounds() {
             return self.bounded(bounds);
         }
@@ -465,12 +423,12 @@ impl Asked<'_> {
         }
     }
 
-    fn done(&self, judgement: Judgement) -> Answer {
-        Answer::new(Some((self.model, self.level)), judgement)
+    fn done(&self, report: Report) -> Judged {
+        Judged::new(Some((self.model, self.level)), report)
     }
 
     /// Changes the verdict of `answer` to undecided, with the given reason.
-    fn undecided(&self, mut answer: Answer, reason: String) -> Answer {
+    fn undecided(&self, mut answer: Judged, reason: String) -> Judged {
         answer.asked = Some((self.model, self.level));
         answer.leave_undecided(reason);
         self.retitle(&mut answer);
@@ -478,42 +436,42 @@ impl Asked<'_> {
     }
 
     /// Updates the page of an answer after its verdict has changed.
-    fn retitle(&self, answer: &mut Answer) {
+    fn retitle(&self, answer: &mut Judged) {
         if let Some(page) = answer.page.take() {
             let Page { bars, faults, .. } = page;
-            answer.page = Some(Page { bars, faults, ..self.empty_page(&answer.judgement, &[]) });
+            answer.page = Some(Page { bars, faults, ..self.empty_page(&answer.report, &[]) });
         }
     }
 
     /// Creates a page that shows the verdict but has no operations yet.
-    fn empty_page(&self, judgement: &Judgement, faults: &[Fault]) -> Page {
-        let verdict = match judgement.finding {
+    fn empty_page(&self, report: &Report, faults: &[Fault]) -> Page {
+        let verdict = match report.finding {
             Finding::Legal(_) => self.level.verdict(true),
             Finding::Illegal { .. } => self.level.verdict(false),
             Finding::Undecided { .. } => format!("undecided at {}", name(self.level)),
         };
-        let Judgement { operations, unknown, .. } = judgement;
+        let Report { operations, unknown, .. } = report;
         let verdict =
             format!("{verdict} ({}, {operations} operations, {unknown} unknown)", name(self.model));
-        Page::new(self.file.to_owned(), verdict, judgement, faults)
+        Page::new(self.file.to_owned(), verdict, report, faults)
     }
 
     /// Creates the answer and, if requested, a page that shows the operations but no orders. `say`
     /// returns an operation's key and description.
     fn with_page<A>(
         &self,
-        judgement: Judgement,
+        report: Report,
         document: &Document<A>,
         say: impl Fn(&Operation<A>) -> (String, String),
-    ) -> Answer {
+    ) -> Judged {
         let page =
-            || self.empty_page(&judgement, &document.faults).with_bars(&document.operations, say);
-        Answer { page: self.question.page.then(page), ..self.done(judgement) }
+            || self.empty_page(&report, &document.faults).with_bars(&document.operations, say);
+        Judged { page: self.options.page.then(page), ..self.done(report) }
     }
 
     /// Returns how the events are ordered, if an option or the file specifies it.
     fn order(&self) -> Option<Order> {
-        self.question.assumptions.order.or(self.is_ordered_by_time.then_some(Order::Time))
+        self.options.assumptions.order.or(self.is_ordered_by_time.then_some(Order::Time))
     }
 
     /// Calls `each` for every entry of the input, in the order that applies and within the limits.

@@ -2,15 +2,15 @@
 
 use std::fmt::Write as _;
 
-use lincheck::judge::Finding;
+use lincheck::Finding;
 
 use crate::check::Decided;
 use crate::names::{LevelName, name};
-use crate::subject::{Answer, Placed};
+use crate::subject::{Judged, Placed};
 
 /// Formats the verdict line for one file, followed by the evidence.
 pub(crate) fn of(file: &str, decided: &Decided) -> String {
-    let answer @ Answer { asked, judgement, .. } = &decided.answer;
+    let answer @ Judged { asked, report, .. } = &decided.answer;
     let model = asked.map_or("unknown model".to_owned(), |(model, _)| name(model));
     let level = match asked {
         Some((model, level)) if *level != model.level() => format!("  {}", name(*level)),
@@ -18,17 +18,17 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
     };
     let mut text = format!(
         "{file}  {model}{level}  {} operations  {} unknown  {}  {:.3} s  ({:.3} s in all)\n",
-        judgement.operations,
-        judgement.unknown,
-        judgement.finding.name(),
-        judgement.elapsed.as_secs_f64(),
+        report.operations,
+        report.unknown,
+        report.finding.name(),
+        report.elapsed.as_secs_f64(),
         decided.total.as_secs_f64()
     );
-    if let Finding::Undecided { reason } = &judgement.finding {
+    if let Finding::Undecided { reason } = &report.finding {
         let _ = writeln!(text, "  {reason}");
     }
     text.push_str(&remarks(answer));
-    if let Finding::Illegal { listing, explanation, .. } = &judgement.finding {
+    if let Finding::Illegal { listing, explanation, .. } = &report.finding {
         let [listing, prose, picture] =
             [listing, &explanation.prose, &explanation.picture].map(|text| indent(text));
         let _ = writeln!(text, "  {}\n\n{listing}\n{prose}\n{picture}", explanation.summary);
@@ -46,32 +46,31 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
 }
 
 /// Formats the warning and the notes, one per line.
-pub(crate) fn remarks(answer: &Answer) -> String {
-    let warning = answer.warning.iter().map(|it| format!("  warning: {it}\n"));
-    warning.chain(answer.notes.iter().map(|it| format!("  note: {it}\n"))).collect()
+pub(crate) fn remarks(answer: &Judged) -> String {
+    let warning = answer.report.warning.iter().map(|it| format!("  warning: {it}\n"));
+    warning.chain(answer.report.notes.iter().map(|it| format!("  note: {it}\n"))).collect()
 }
 
-fn anomalies(answer: &Answer, text: &mut String) {
+fn anomalies(answer: &Judged, text: &mut String) {
     let level = answer.asked.and_then(|(_, level)| level.isolation());
     // Skip the first anomaly of an illegal history, which has already been printed as the
     // counterexample.
-    for anomaly in answer.anomalies.iter().skip(usize::from(answer.is_illegal())) {
-        let is_allowed = level.is_some_and(|level| !anomaly.rules_out.contains(&level));
+    for anomaly in answer.report.anomalies.iter().skip(usize::from(answer.is_illegal())) {
+        let is_allowed = level.is_some_and(|level| !anomaly.rules_out.contains(&level.name()));
         let lead = if is_allowed { "allowed at this level," } else { "also" };
         // The same cycle may have been found at two levels. Print it only once.
         if !text.contains(&format!(" {}\n", anomaly.summary)) {
             let _ = writeln!(text, "  {lead} {}", anomaly.summary);
         }
     }
-    if !answer.ruled_out.is_empty() {
-        let levels: Vec<&str> = answer.ruled_out.iter().map(|level| level.name()).collect();
-        let _ = writeln!(text, "  rules out: {}", levels.join(", "));
+    if !answer.report.ruled_out.is_empty() {
+        let _ = writeln!(text, "  rules out: {}", answer.report.ruled_out.join(", "));
     }
 }
 
 /// Returns suggestions for getting a verdict on an undecided history.
-pub(crate) fn advice(answer: &Answer) -> Vec<String> {
-    let Finding::Undecided { reason } = &answer.judgement.finding else { return Vec::new() };
+pub(crate) fn advice(answer: &Judged) -> Vec<String> {
+    let Finding::Undecided { reason } = &answer.report.finding else { return Vec::new() };
     let level = answer.asked.map(|(_, level)| level);
     let is_search = matches!(level, Some(LevelName::Linearizable | LevelName::Sequential))
         && reason.contains("ran out")

@@ -1,8 +1,7 @@
 //! The `watch` command, which checks a history line by line while it is being recorded.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use clap::Args;
@@ -18,6 +17,7 @@ use lincheck::{Cell, KeyValue, Model, Names};
 
 use crate::check::seconds;
 use crate::coverage::{Coverage, Gap, MISSING_KEYS};
+use crate::input::open;
 use crate::names::{ModelName, name};
 use crate::order::{self, Clock, Order};
 use crate::output::{complain, say};
@@ -47,7 +47,7 @@ const STATES_LISTED_MAX: usize = 6;
 pub(crate) fn run(arguments: &Watch) -> u8 {
     let verdict = open(&arguments.file)
         .map_err(|error| error.to_string())
-        .and_then(|mut lines| by_model(arguments, lines.as_mut()));
+        .and_then(|input| by_model(arguments, &mut BufReader::new(input)));
     match verdict {
         Ok(verdict) => {
             let printed = say(&format!("{}  {verdict}\n", arguments.file));
@@ -66,27 +66,19 @@ pub(crate) fn run(arguments: &Watch) -> u8 {
     }
 }
 
-fn open(file: &str) -> io::Result<Box<dyn BufRead>> {
-    Ok(if file == "-" {
-        Box::new(io::stdin().lock())
-    } else {
-        Box::new(BufReader::new(File::open(file)?))
-    })
-}
-
 /// The text of a verdict, and the corresponding exit code.
-struct Report {
+struct Printout {
     words: String,
     code: u8,
 }
 
-impl std::fmt::Display for Report {
+impl std::fmt::Display for Printout {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(&self.words)
     }
 }
 
-fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Report, String> {
+fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Printout, String> {
     let watch = Watching {
         arguments,
         events: 0,
@@ -154,7 +146,7 @@ impl Watching<'_> {
         dialect: &D,
         model: M,
         say_state: impl Fn(&Names, &M::State) -> String,
-    ) -> Result<Report, String> {
+    ) -> Result<Printout, String> {
         let expiry = self.arguments.unknown_expires;
         let nanoseconds = expiry.map(|expiry| u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX));
         let mut streams = Streams {
@@ -178,7 +170,7 @@ impl Watching<'_> {
                 break;
             }
             line += 1;
-            let content = text.trim().trim_start_matches('\u{feff}');
+            let content = text.trim();
             if !content.is_empty() {
                 self.take(content, line, dialect, &mut names, &mut open, &mut streams)
                     .map_err(|problem| format!("line {line}: {problem}"))?;
@@ -210,7 +202,7 @@ impl Watching<'_> {
         if let Some(reason) = doubt {
             let model = name(self.arguments.model);
             let words = format!("{model}  {} events  undecided\n  {reason}", self.events);
-            return Ok(Report { words, code: 3 });
+            return Ok(Printout { words, code: 3 });
         }
         if let Some(Gap::Minor(note)) = gap {
             report.words = format!("{}\n  note: {note}", report.words);
@@ -255,7 +247,7 @@ impl Watching<'_> {
         verdict: &StreamVerdict<M>,
         names: &Names,
         say_state: impl Fn(&Names, &M::State) -> String,
-    ) -> Report {
+    ) -> Printout {
         let Watch { model, unknown_expires, .. } = self.arguments;
         let model = name(*model);
         let events = self.events;
@@ -287,6 +279,6 @@ impl Watching<'_> {
             }
         };
         let expiry = if code == 0 { expiry } else { String::new() };
-        Report { words: format!("{model}  {events} events  {words}{expiry}"), code }
+        Printout { words: format!("{model}  {events} events  {words}{expiry}"), code }
     }
 }

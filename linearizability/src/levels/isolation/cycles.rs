@@ -60,41 +60,6 @@ pub(super) fn find(
     found
 }
 
-/// Returns a short cycle of the worst class in the whole graph. `GNonadjacent` and `G2Item` count as
-/// equally bad.
-pub(super) fn worst(history: &History, versions: &Versions, order: Order) -> Option<Found> {
-    let (mut graph, _) = cyclic_part(history, versions, &[], order);
-    sort_by_program_order(&mut graph.edges, history, versions);
-    let mut search = Search::new(&graph, number(history.transactions.len()));
-    let mut shortest = |class| search.shortest(class, &|_| 0, &[]);
-    let [worse @ .., nonadjacent, adjacent] = CLASSES;
-    worse.into_iter().find_map(|class| shortest(class).pop()).or_else(|| {
-        let cycles = [nonadjacent, adjacent].into_iter().flat_map(shortest);
-        cycles.min_by_key(|it| it.cycle.len())
-    })
-}
-
-/// Sorts edges by the transaction that they leave, and then by the step that causes them. That order
-/// decides between cycles of equal length.
-fn sort_by_program_order(edges: &mut [Edge], history: &History, versions: &Versions) {
-    edges.sort_by_key(|edge| edge.from);
-    for edges in edges.chunk_by_mut(|one, other| one.from == other.from).filter(|it| it.len() > 1) {
-        if edges[0].from as usize >= history.transactions.len() {
-            continue;
-        }
-        let mut first_steps = FxHashMap::default();
-        for (at, step) in history.steps_of(edges[0].from).iter().enumerate() {
-            first_steps.entry((step.key, matches!(step.call, Call::Write(_)))).or_insert(at);
-        }
-        edges.sort_by_key(|edge| {
-            let version = versions.list.get(edge.versions.0 as usize);
-            let step =
-                version.and_then(|it| first_steps.get(&(it.key, edge.kind != Kind::ReadWrite)));
-            (step.copied().unwrap_or(usize::MAX), edge.kind == Kind::WriteRead)
-        });
-    }
-}
-
 /// Returns the graph of the edges that lie on a cycle, and the strongly connected component of each state.
 fn cyclic_part(
     history: &History,

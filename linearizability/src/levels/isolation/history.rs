@@ -3,14 +3,10 @@
 
 use std::ops::Range;
 
-use super::{NONE, number};
+use super::anomaly::Class;
+use super::number;
 use crate::format::Fault;
-use crate::format::transactions::TransactionDocument;
 use crate::history::Operation;
-use crate::levels::transactions::list_append::Ambiguous;
-use crate::levels::transactions::{
-    Action, Ending, Inferred, UNPLACED, VersionedOperation, judgement, read_write,
-};
 use crate::token::{Names, Token};
 
 /// What the keys of a history hold.
@@ -23,13 +19,33 @@ pub enum Objects {
     Registers,
 }
 
+/// Two writes of one value to one key, which make it impossible to tell which of them a read saw.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "line {line}: writes a value that line {first} writes to the same key; expected distinct values"
+)]
+pub struct Ambiguous {
+    pub(super) line: usize,
+    pub(super) first: usize,
+}
+
+/// How a transaction ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The transaction took effect, and returned at the given time.
+    Committed(u64),
+    /// The transaction certainly had no effect.
+    Aborted,
+    Unknown,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Transaction {
     pub(super) process: u64,
     pub(super) line: usize,
     pub(super) invoked: u64,
     pub(super) ending: Ending,
-    /// The last transaction that committed in the same session before this one, or [`NONE`].
+    /// The last transaction that committed in the same session before this one, or `NONE`.
     pub(super) previous: u32,
     pub(super) steps: Range<u32>,
 }
@@ -62,6 +78,41 @@ pub(super) enum Call {
     Unanswered,
 }
 
+/// A read or write as a history with version numbers records it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Versioned {
+    pub(super) is_write: bool,
+    pub(super) key: Token,
+    /// `None` if the key is absent, or if the history does not report values.
+    pub(super) value: Option<Token>,
+    /// `None` unless the transaction committed.
+    pub(super) version: Option<u64>,
+}
+
+impl Versioned {
+    fn words(self, names: &Names) -> String {
+        let key = names.show(self.key);
+        let value = self.value.map_or("absent".to_owned(), |it| names.show(it).to_string());
+        match (self.is_write, self.version) {
+            (true, None) => format!("write {value} to {key}"),
+            (true, Some(version)) => format!("write {value} to {key} as version {version}"),
+            (false, None) => format!("read {key} -> ?"),
+            (false, Some(version)) => format!("read {key} -> {value}, version {version}"),
+        }
+    }
+}
+
+/// A read whose value does not fit its version number.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Misread {
+    pub(super) class: Class,
+    /// The transaction that wrote the value, or the reader if none did.
+    pub(super) writer: u32,
+    pub(super) reader: u32,
+    pub(super) key: u32,
+    pub(super) version: u64,
+}
+
 /// Transactions, ready to be judged.
 #[derive(Clone, Debug)]
 pub struct History {
@@ -80,9 +131,11 @@ pub struct History {
     pub(super) faults: Vec<Fault>,
     /// Whether the values are version numbers, which give the order of the writes.
     pub(super) is_numbered: bool,
-    /// The original document and the versions inferred from it, if the "values" of this history are
-    /// version numbers.
-    pub(super) numbered: Option<(TransactionDocument<VersionedOperation>, Inferred)>,
+    /// In a numbered history, the operations of each transaction as they were recorded.
+    pub(super) versioned: Vec<Vec<Versioned>>,
+    pub(super) misreads: Vec<Misread>,
+    /// Why a numbered history has no steps, if its versions could not be matched with its writes.
+    pub(super) ambiguous: Option<Ambiguous>,
 }
 
 /// The maximum number of list elements that a sentence shows.
@@ -101,51 +154,10 @@ impl History {
             names: Names::default(),
             faults: Vec::new(),
             is_numbered: false,
-            numbered: None,
+            versioned: Vec::new(),
+            misreads: Vec::new(),
+            ambiguous: None,
         }
-    }
-
-    /// Builds a history of registers from transactions whose results carry version numbers.
-    ///
-    /// # Errors
-    /// Fails if a version that no write reported could belong to either of two writes.
-    pub fn of_versioned(
-        document: TransactionDocument<VersionedOperation>,
-    ) -> Result<Self, Ambiguous> {
-        let inferred = read_write::infer(&document.transactions)?;
-        let mut history = Self::new(Objects::Registers);
-        let mut last = rustc_hash::FxHashMap::default();
-        for (at, observed) in document.transactions.iter().enumerate() {
-            let start = number(history.steps.len());
-            history.steps.extend(inferred.transactions.accesses(at).iter().map(|access| {
-                let value = match access.version {
-                    0 => None,
-                    UNPLACED => Some(Token::Unobserved),
-                    version => Some(Token::Number(version.cast_signed())),
-                };
-                let is_read = access.action == Action::Read;
-                let call = if is_read { Call::Read(value) } else { Call::Write(value) };
-                Step { key: access.key, call }
-            }));
-            let previous = last.get(&observed.process).copied().unwrap_or(NONE);
-            if matches!(observed.ending, Ending::Committed(_)) {
-                last.insert(observed.process, number(at));
-            }
-            history.transactions.push(Transaction {
-                process: observed.process.into(),
-                line: observed.line as usize,
-                invoked: observed.invoked,
-                ending: observed.ending,
-                previous,
-                steps: start..number(history.steps.len()),
-            });
-        }
-        history.keys.clone_from(&inferred.keys);
-        history.names = document.names.clone();
-        history.faults.clone_from(&document.faults);
-        history.is_numbered = true;
-        history.numbered = Some((document, inferred));
-        Ok(history)
     }
 
     pub(super) fn steps_of(&self, transaction: u32) -> &[Step] {
@@ -180,12 +192,11 @@ impl History {
     #[must_use]
     pub fn operation(&self, at: usize) -> Operation<String> {
         let it = &self.transactions[at];
-        let mut action = if let Some((document, _)) = &self.numbered {
-            judgement::words(document, &document.transactions[at])
-        } else {
-            let steps = self.steps_of(number(at)).iter().map(|step| self.step_words(*step));
-            steps.collect::<Vec<_>>().join(", ")
+        let words: Vec<String> = match self.versioned.get(at) {
+            Some(operations) => operations.iter().map(|it| it.words(&self.names)).collect(),
+            None => self.steps_of(number(at)).iter().map(|it| self.step_words(*it)).collect(),
         };
+        let mut action = words.join(", ");
         if it.ending == Ending::Aborted {
             action.push_str(" (aborted)");
         }

@@ -19,7 +19,6 @@
 //! Any other such transaction can be removed from a valid execution without making it invalid. The
 //! results of its own reads are not known.
 
-pub(super) mod adapter;
 mod anomaly;
 mod cycles;
 mod graph;
@@ -30,21 +29,21 @@ mod reader;
 mod replay;
 mod report;
 mod solver;
+mod versioned;
 mod versions;
 
 use std::time::Instant;
 
-pub use history::{History, Objects};
+pub use history::{Ambiguous, History, Objects};
 pub use level::Isolation;
-pub use report::{Anomaly, Dependency, Report};
 
 use anomaly::Found;
 use level::{Base, Order};
 use solver::Outcome;
 use versions::Versions;
 
-use super::transactions::list_append::Ambiguous;
 use crate::limits::ResourceLimits;
+use crate::report::Report;
 use crate::search::Shortage;
 
 /// The solver's step limit for the requested level when there is no time limit. It corresponds to a
@@ -74,8 +73,8 @@ pub enum Listing {
 /// Decides whether a history satisfies an isolation level.
 ///
 /// # Errors
-/// Fails if the same value is appended to a list twice, because reads then do not identify their
-/// writers.
+/// Fails if reads do not identify their writers: if the same value is appended to a list twice, or if
+/// a version that no write reported fits two writes.
 ///
 /// # Panics
 /// Panics if the evidence is invalid. This indicates a bug in this crate, and is never the fault of
@@ -87,9 +86,10 @@ pub fn judge(
     limits: &ResourceLimits,
 ) -> Result<Report, Ambiguous> {
     let start = Instant::now();
-    let bytes = bytes_needed(history.transactions.len(), history.steps.len());
-    if let Err(shortage) = limits.look_ahead(bytes) {
-        return Ok(Report::undecided(history, format!("{shortage} ran out"), start.elapsed()));
+    let bytes =
+        history.transactions.len() * BYTES_PER_TRANSACTION + history.steps.len() * BYTES_PER_STEP;
+    if let Err(shortage) = limits.look_ahead(bytes as u64) {
+        return Ok(Report::new(shortage.into(), history.counts(), start.elapsed()));
     }
     let mut versions = Versions::infer(history)?;
     let violations = intermediate::violations(history, &versions, level);
@@ -105,12 +105,7 @@ pub fn judge(
     } else {
         check.anomalies(level, outcome.as_ref())
     };
-    Ok(Report::new(history, &versions, level, (outcome, &found), elapsed))
-}
-
-/// Returns the most memory that the check of a history of this size holds.
-fn bytes_needed(transactions: usize, steps: usize) -> u64 {
-    (transactions * BYTES_PER_TRANSACTION + steps * BYTES_PER_STEP) as u64
+    Ok(report::of(history, &versions, level, (outcome, &found), elapsed))
 }
 
 struct Check<'a> {

@@ -5,15 +5,13 @@
 
 use rustc_hash::FxHashMap;
 
-use super::history::{Call, History, Objects, Step, Transaction};
+use super::history::{Call, Ending, History, Objects, Step, Transaction};
 use super::{NONE, number};
 use crate::format::datum::Datum;
 use crate::format::dialect::Each;
 use crate::format::record::{Entry, Kind, Record};
-use crate::format::transactions::TransactionDialect;
 use crate::format::{FormatError, Problem, jepsen};
 use crate::history::EventError;
-use crate::levels::transactions::{Ending, ListOperation};
 use crate::token::Token;
 
 struct Reader {
@@ -187,7 +185,7 @@ impl Reader {
                 field: "value",
                 found: member.to_string(),
                 expected: match self.history.objects {
-                    Objects::Lists => ListOperation::EXPECTED,
+                    Objects::Lists => "[\"append\", key, value] or [\"r\", key, values]",
                     Objects::Registers => "[\"w\", key, value] or [\"r\", key, value]",
                 },
             })?;

@@ -9,143 +9,68 @@ use super::history::{History, Objects};
 use super::solver::{Event, Outcome};
 use super::versions::{Basis, Versions};
 use super::{Isolation, NONE, replay};
-use crate::checker::Cost;
 use crate::explain::{enumerate, excerpt};
-use crate::judge::{Finding, Judgement};
+use crate::report::{Anomaly, Dependency, Finding, Report};
 use crate::search::Shortage;
 
-/// A verdict on a history of transactions, with the anomalies that were found.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Report {
-    /// The verdict at the requested level. A legal verdict includes the order of the commits.
-    pub judgement: Judgement,
-    /// The anomalies, up to ten of each class; those that violate the level come first.
-    pub anomalies: Vec<Anomaly>,
-    /// The levels that the anomalies rule out.
-    pub ruled_out: Vec<Isolation>,
-    /// For an illegal history, the prefix of the solver's commit order that can be executed.
-    pub partial_order: Vec<usize>,
-    /// The value that was read from registers but never written, if there is exactly one such
-    /// value.
-    pub unwritten: Option<String>,
-    /// Whether some read does not identify its writer, because a value was written twice.
-    pub is_ambiguous: bool,
-}
-
-/// An occurrence of a phenomenon that some isolation levels forbid.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Anomaly {
-    /// The name of the anomaly's class, such as `G1a` or `G-single-realtime`.
-    pub name: String,
-    /// The positions of the transactions involved.
-    pub transactions: Vec<usize>,
-    /// The line numbers of the transactions, in the same order as `transactions`.
-    pub lines: Vec<usize>,
-    /// The edges of the cycle, if the anomaly is a cycle. Each edge starts where the previous one
-    /// ends.
-    pub cycle: Vec<Dependency>,
-    /// A one-line description of the anomaly.
-    pub summary: String,
-    /// The explanation, a sentence on each line. `T17` is the transaction invoked at line 17.
-    pub prose: String,
-    /// The levels that forbid the anomaly.
-    pub rules_out: Vec<Isolation>,
-    /// Whether the anomaly depends on an order of versions that was inferred by assuming that a
-    /// level holds.
-    pub is_inferred: bool,
-}
-
-/// An edge of a cycle.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Dependency {
-    /// The position of the transaction that must come first.
-    pub from: usize,
-    /// The position of the transaction that must come second.
-    pub to: usize,
-    /// `ww`, `wr`, `rw`, `process` or `realtime`.
-    pub kind: &'static str,
-    /// The key that causes a `ww`, `wr` or `rw` dependency.
-    pub key: Option<String>,
-    /// One sentence that explains the dependency.
-    pub reason: String,
-}
-
-impl Report {
-    pub(super) fn undecided(history: &History, reason: String, elapsed: Duration) -> Self {
-        let (operations, unknown) = history.counts();
-        let finding = Finding::Undecided { reason };
-        Self {
-            judgement: Judgement { finding, operations, unknown, elapsed, cost: Cost::default() },
-            anomalies: Vec::new(),
-            ruled_out: Vec::new(),
-            partial_order: Vec::new(),
-            unwritten: None,
-            is_ambiguous: false,
-        }
+/// Builds the report from the solver's outcome at `level`, and from the anomalies that were found.
+pub(super) fn of(
+    history: &History,
+    versions: &Versions,
+    level: Isolation,
+    (outcome, found): (Option<Outcome>, &[Found]),
+    elapsed: Duration,
+) -> Report {
+    let mut report = Report::new(Finding::Legal(Vec::new()), history.counts(), elapsed);
+    let mut found: Vec<&Found> = found.iter().collect();
+    found.sort_by_key(|it| (!it.rules_out(level), it.order(), it.class));
+    let words = Words { history, versions, asked: level };
+    report.anomalies = found.iter().map(|it| words.anomaly(it)).collect();
+    let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level));
+    report.ruled_out = words.levels().filter(is_ruled_out).map(Isolation::name).collect();
+    report.is_ambiguous = versions.ambiguous.is_some();
+    if let ([value @ Some(_)], false) = (versions.unwritten.as_slice(), history.is_numbered) {
+        report.unwritten = Some(history.value_words(*value));
     }
-
-    pub(super) fn new(
-        history: &History,
-        versions: &Versions,
-        level: Isolation,
-        (outcome, found): (Option<Outcome>, &[Found]),
-        elapsed: Duration,
-    ) -> Self {
-        let mut report = Self::undecided(history, String::new(), elapsed);
-        let mut found: Vec<&Found> = found.iter().collect();
-        found.sort_by_key(|it| (!it.rules_out(level), it.order(), it.class));
-        let words = Words { history, versions, asked: level };
-        report.anomalies = found.iter().map(|it| words.anomaly(it)).collect();
-        let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level));
-        report.ruled_out = words.levels().filter(is_ruled_out).collect();
-        report.is_ambiguous = versions.ambiguous.is_some();
-        if let ([value @ Some(_)], false) = (versions.unwritten.as_slice(), history.is_numbered) {
-            report.unwritten = Some(history.value_words(*value));
-        }
-        report.judgement.finding = match (outcome, &versions.ambiguous) {
-            (outcome, _) if is_ruled_out(&level) => {
-                if let Some(Outcome::Refuted { mut events, .. }) = outcome {
-                    if level.has_anti_dependencies() {
-                        events.truncate(replay::valid_prefix(history, &events, level));
-                    }
-                    report.partial_order = commits(&events);
+    report.finding = match (outcome, &versions.ambiguous) {
+        (outcome, _) if is_ruled_out(&level) => {
+            if let Some(Outcome::Refuted { mut events, .. }) = outcome {
+                if level.has_anti_dependencies() {
+                    events.truncate(replay::valid_prefix(history, &events, level));
                 }
-                report.illegal(history)
+                report.partial_order = commits(&events);
             }
-            (_, Some(cause)) => Finding::Undecided {
-                reason: format!("the order of versions cannot be inferred: {cause}"),
-            },
-            (Some(Outcome::Ordered(events)), None) => Finding::Legal(commits(&events)),
-            (Some(Outcome::Undecided(Shortage::Steps)), None) => Finding::Undecided {
-                reason: "the order of versions cannot be inferred: the search for one was stopped \
+            illegal(&report.anomalies[0], history)
+        }
+        (_, Some(cause)) => Finding::Undecided {
+            reason: format!("the order of versions cannot be inferred: {cause}"),
+        },
+        (Some(Outcome::Ordered(events)), None) => Finding::Legal(commits(&events)),
+        (Some(Outcome::Undecided(Shortage::Steps)), None) => Finding::Undecided {
+            reason: "the order of versions cannot be inferred: the search for one was stopped \
                          at its limit of steps"
-                    .to_owned(),
-            },
-            (Some(Outcome::Undecided(shortage)), None) => Finding::Undecided {
-                reason: format!("{shortage} ran out while the order of versions was inferred"),
-            },
-            (Some(Outcome::Refuted { .. }) | None, None) => {
-                unreachable!("a refuted level has an anomaly")
-            }
-        };
-        report
-    }
-
-    fn illegal(&self, history: &History) -> Finding {
-        let worst = &self.anomalies[0];
-        let mut positions = worst.transactions.clone();
-        positions.sort_unstable();
-        let part: Vec<_> = positions.iter().map(|at| history.operation(*at)).collect();
-        let failing = positions.iter().position(|at| Some(at) == worst.transactions.last());
-        let words = (worst.summary.clone(), worst.prose.clone());
-        excerpt(String::new(), (positions, &part), failing.unwrap_or(0), words, history.faults())
-    }
+                .to_owned(),
+        },
+        (Some(Outcome::Undecided(shortage)), None) => Finding::Undecided {
+            reason: format!("{shortage} ran out while the order of versions was inferred"),
+        },
+        (Some(Outcome::Refuted { .. }) | None, None) => {
+            unreachable!("a refuted level has an anomaly")
+        }
+    };
+    report
 }
 
-pub(super) fn commits(events: &[Event]) -> Vec<usize> {
+fn illegal(worst: &Anomaly, history: &History) -> Finding {
+    let mut positions = worst.transactions.clone();
+    positions.sort_unstable();
+    let part: Vec<_> = positions.iter().map(|at| history.operation(*at)).collect();
+    let failing = positions.iter().position(|at| Some(at) == worst.transactions.last());
+    let words = (worst.summary.clone(), worst.prose.clone());
+    excerpt(String::new(), (positions, &part), failing.unwrap_or(0), words, history.faults())
+}
+
+fn commits(events: &[Event]) -> Vec<usize> {
     let commit =
         |event: &Event| if let Event::Commit(at) = event { Some(*at as usize) } else { None };
     events.iter().filter_map(commit).collect()
@@ -205,7 +130,7 @@ impl Words<'_> {
             cycle,
             summary,
             prose,
-            rules_out: rules_out.collect(),
+            rules_out: rules_out.map(Isolation::name).collect(),
             is_inferred: found.inferred_at.is_some(),
         }
     }

@@ -14,10 +14,8 @@ mod reads;
 use rustc_hash::FxHashMap;
 
 use super::anomaly::{Class, EXAMPLES_MAX, Found};
-use super::history::{Call, History, Objects};
+use super::history::{Ambiguous, Call, Ending, History, Misread, Objects};
 use super::{Lists, NONE, number};
-use crate::levels::transactions::list_append::Ambiguous;
-use crate::levels::transactions::{AnomalyClass, Ending, Reason};
 use crate::token::Token;
 
 /// Marks a value in `by_value` that several transactions write.
@@ -119,6 +117,7 @@ struct Inference<'a> {
 
 impl Versions {
     pub(super) fn infer(history: &History) -> Result<Self, Ambiguous> {
+        history.ambiguous.map_or(Ok(()), Err)?;
         let mut inference = Inference {
             history,
             versions: Self::default(),
@@ -128,7 +127,7 @@ impl Versions {
             counts: FxHashMap::default(),
         };
         inference.collect_writes()?;
-        inference.adopt_anomalies();
+        inference.report_misreads();
         inference.resolve_lists();
         inference.resolve_reads();
         inference.order_versions();
@@ -223,29 +222,24 @@ impl Inference<'_> {
         if self.history.objects == Objects::Registers {
             return Ok(SEVERAL);
         }
-        let line = |it: &Version| number(self.history.transactions[it.writer as usize].line);
-        let (key, value) = (self.history.keys[one.key as usize], one.value(self.history));
-        Err(Ambiguous { line: line(other), first: line(one), key, value })
+        let line = |it: &Version| self.history.transactions[it.writer as usize].line;
+        Err(Ambiguous { line: line(other), first: line(one) })
     }
 
-    /// Imports the anomalies that were found while values were matched with version numbers.
-    fn adopt_anomalies(&mut self) {
+    fn report_misreads(&mut self) {
         let history = self.history;
-        let Some((_, inferred)) = &history.numbered else { return };
-        for anomaly in &inferred.anomalies {
-            let edge = anomaly.evidence[0];
-            let Reason::Version { key, version } = edge.reason else { continue };
-            let (writer, reader) = (self.name(edge.from), self.name(edge.to));
-            let read = format!("{reader} read version {version} of {}", history.key_words(key));
-            let (class, sentence) = if anomaly.class == AnomalyClass::G1a {
-                (Class::G1a, format!("{read}, whose value only the aborted {writer} wrote."))
-            } else if anomaly.class == AnomalyClass::DuplicateWrite {
-                let again = format!("but what {writer} wrote was also read as another version");
-                (Class::DuplicateWrite, format!("{read}, {again}."))
-            } else {
-                (Class::Garbage, format!("{read} with a value that this version does not have."))
-            };
-            self.report(class, &[edge.from, edge.to], |_| sentence);
+        for &Misread { class, writer, reader, key, version } in &history.misreads {
+            self.report(class, &[writer, reader], |it| {
+                let (writer, reader) = (it.name(writer), it.name(reader));
+                let read = format!("{reader} read version {version} of {}", history.key_words(key));
+                if class == Class::G1a {
+                    format!("{read}, whose value only the aborted {writer} wrote.")
+                } else if class == Class::DuplicateWrite {
+                    format!("{read}, but what {writer} wrote was also read as another version.")
+                } else {
+                    format!("{read} with a value that this version does not have.")
+                }
+            });
         }
     }
 

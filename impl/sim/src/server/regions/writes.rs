@@ -10,8 +10,9 @@ use super::{Life, Replica, Run};
 use crate::server::exemptions::Exemption;
 use crate::server::workload::Outcome;
 use crate::violation::Violation;
-use lincheck::levels::convergence::{self, Verdict};
-use lincheck::{CellAction, CellCall, Names, Operation};
+use lincheck::format::Document;
+use lincheck::levels::convergence;
+use lincheck::{Budget, CellAction, CellCall, Names, Operation};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug)]
@@ -114,11 +115,11 @@ impl Run {
 /// Checks that, in all regions, each key holds a write that is not followed by any acknowledged
 /// write.
 fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violation> {
-    let mut names = Names::default();
-    let mut token = |number: u64| names.token(&number.to_string());
     let keys: BTreeSet<_> =
         writes.iter().map(|it| &it.key).chain(regions.iter().flat_map(Items::keys)).collect();
     for &key in keys {
+        let mut names = Names::default();
+        let mut token = |number: u64| names.token(&number.to_string());
         let (own, mut history): (Vec<_>, _) =
             (writes.iter().filter(|it| it.key == key).collect(), Vec::new());
         for write in &own {
@@ -140,15 +141,17 @@ fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violatio
                 Some(u64::MAX),
             ));
         }
-        let verdict = convergence::check(&history);
-        if verdict != Verdict::Legal {
+        let document = Document { operations: history, names, faults: Vec::new() };
+        let say = |it: &Operation<CellAction>| format!("{:?}", it.action.call);
+        let report = convergence::judge(&document, &say, &Budget::unlimited().start());
+        if let Some(reason) = report.finding.reason() {
             let last =
                 own.iter().filter(|it| it.latest_ms.is_some()).max_by_key(|it| it.earliest_ms);
             let check =
                 if last.is_some_and(|it| it.value.is_none()) { "GLOBAL-3" } else { "GLOBAL-2" };
             return Err(Violation::new(
                 check,
-                format!("item {key} ends as {found:?} after {last:?}: {verdict:?}"),
+                format!("item {key} ends as {found:?} after {last:?}: {reason}"),
             ));
         }
     }

@@ -1,17 +1,17 @@
 //! Decides isolation levels that have no check of their own, by checking stronger and weaker
 //! levels.
 
-use lincheck::levels::isolation::Anomaly;
+use lincheck::Anomaly;
 
-use super::{Answer, Asked, Refusal};
+use super::{Asked, Judged, Refusal};
 use crate::names::{Bounds, Cycles, name};
 
 impl Asked<'_> {
-    pub(super) fn bounded(&self, bounds: Bounds) -> Result<Answer, Refusal> {
+    pub(super) fn bounded(&self, bounds: Bounds) -> Result<Judged, Refusal> {
         let at = |level| Asked { level, ..*self }.by_model();
-        let decided = |mut answer: Answer, note: String| {
+        let decided = |mut answer: Judged, note: String| {
             answer.asked = Some((self.model, self.level));
-            answer.notes.push(note);
+            answer.report.notes.push(note);
             Ok(answer)
         };
         let (level, stronger) = (name(self.level), name(bounds.stronger));
@@ -32,16 +32,16 @@ impl Asked<'_> {
             }
         }
         if answer.is_illegal()
-            && answer.anomalies.first().is_some_and(|it| forbids(bounds.cycles, it))
+            && answer.report.anomalies.first().is_some_and(|it| forbids(bounds.cycles, it))
         {
             return decided(answer, format!("{level} forbids this cycle"));
         }
         let reason = format!(
             "the history is {} at {stronger}, and nothing was found that {level} forbids; lincheck \
              cannot decide between the two, and --level sets another level",
-            answer.judgement.finding.name()
+            answer.report.finding.name()
         );
-        Ok(self.undecided(Answer { reported: None, ..answer }, reason))
+        Ok(self.undecided(answer, reason))
     }
 }
 

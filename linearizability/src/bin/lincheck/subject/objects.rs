@@ -7,7 +7,7 @@ use lincheck::explain::{KeyValueFormatter, ModelFormatter, ObjectFormatter};
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Kind, Record};
 use lincheck::format::{Dialect, Document, objects, read_with, siblings, texts};
-use lincheck::judge::{Finding, Judgement, judge};
+use lincheck::judge::judge;
 use lincheck::levels::{convergence, sequential};
 use lincheck::models::counter::{Counter, CounterAction, CounterCall};
 use lincheck::models::mutex::{Mutex, MutexAction};
@@ -20,9 +20,10 @@ use lincheck::page::Order;
 use lincheck::replay::Perform;
 use lincheck::workloads::{Workload, queue_history};
 use lincheck::{Budget, KeyValue, KeyValueAction, KeyValueCall, Model, Operation, Ruling, Token};
+use lincheck::{Finding, Report};
 
 use super::own_order::{self, OwnOrder};
-use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Placed, Refusal};
+use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Placed, Refusal};
 use crate::assumptions::Release;
 use crate::names::LevelName;
 
@@ -45,19 +46,19 @@ impl Asked<'_> {
         document: &Document<M::Action>,
         model: &M,
         formatter: &impl ModelFormatter<M>,
-    ) -> Answer
+    ) -> Judged
     where
         M::Action: Perform,
     {
         // The search gets only the memory and the time that are left after reading the history.
         let (time, memory) = (self.limits.left(), self.limits.bytes_left());
-        let budget = Budget { time, memory, ..self.question.budget };
+        let budget = Budget { time, memory, ..self.options.budget };
         if self.level == LevelName::Sequential {
-            let judgement = sequential::judge(document, model, formatter, &budget);
-            return self.with_orders(judgement, document, model, formatter);
+            let report = sequential::judge(document, model, formatter, &budget);
+            return self.with_orders(report, document, model, formatter);
         }
-        let judgement = judge(document, model, formatter, &budget);
-        let ties = match &judgement.finding {
+        let report = judge(document, model, formatter, &budget);
+        let ties = match &report.finding {
             Finding::Legal(order) if self.survey.clock.get().has_tie => {
                 Some(own_order::ties(&document.operations, model))
                     .filter(|it| !own_order::keeps(order, it))
@@ -65,7 +66,7 @@ impl Asked<'_> {
             Finding::Legal(_) | Finding::Illegal { .. } | Finding::Undecided { .. } => None,
         };
         let Some(ties) = ties else {
-            return self.with_orders(judgement, document, model, formatter);
+            return self.with_orders(report, document, model, formatter);
         };
         // The search that enforces each client's own order has no fast path. It gets the full
         // budget only if it is the last resort. Otherwise it gets a small one, because a check in
@@ -85,10 +86,14 @@ impl Asked<'_> {
             formatter,
         );
         if answer.is_illegal() {
-            answer.notes.push("where times are equal, each client's own order counts".to_owned());
+            answer
+                .report
+                .notes
+                .push("where times are equal, each client's own order counts".to_owned());
         } else if !answer.is_legal() {
             answer.is_tie_open = !is_last;
             answer
+                .report
                 .notes
                 .push("many times are equal; a finer clock makes the check faster".to_owned());
         }
@@ -98,11 +103,11 @@ impl Asked<'_> {
     /// Creates the answer, including the orders that are shown on its page or as its evidence.
     fn with_orders<M: Model>(
         &self,
-        judgement: Judgement,
+        report: Report,
         document: &Document<M::Action>,
         model: &M,
         formatter: &impl ModelFormatter<M>,
-    ) -> Answer
+    ) -> Judged
     where
         M::Action: Perform,
     {
@@ -110,17 +115,17 @@ impl Asked<'_> {
         let say = |it: &Operation<M::Action>| {
             (formatter.key(&model.key(&it.action)), formatter.action(it))
         };
-        let mut answer = self.with_page(judgement, document, say);
+        let mut answer = self.with_page(report, document, say);
         if let Some(page) = &mut answer.page {
-            page.orders = Order::all(&answer.judgement, history, model, formatter);
+            page.orders = Order::all(&answer.report, history, model, formatter);
         }
-        if self.question.evidence {
+        if self.options.evidence {
             let place = |(at, state): (usize, String)| {
                 let (it, (key, operation)) = (&history[at], say(&history[at]));
                 let (line, process) = (it.index, it.process);
                 Placed { line, process, key: Some(key), operation, state: Some(state) }
             };
-            let order = Order::longest(&answer.judgement, history, model, formatter);
+            let order = Order::longest(&answer.report, history, model, formatter);
             answer.order = order.map(|order| order.steps.into_iter().map(place).collect());
         }
         answer
@@ -139,8 +144,7 @@ impl Asked<'_> {
         if self.level != LevelName::Sequential {
             return self.alternative(history, model) == Some(true);
         }
-        let verdict = sequential::check(history, model, &self.alternative_budget());
-        matches!(verdict, sequential::Verdict::Legal(_))
+        sequential::decide(history, model, &self.alternative_budget()) == Ruling::Legal
     }
 
     /// Returns the name of the property that [`holds_otherwise`](Self::holds_otherwise) checks.
@@ -152,7 +156,7 @@ impl Asked<'_> {
         let time =
             self.limits.left().map_or(ALTERNATIVE_TIME, |left| ALTERNATIVE_TIME.min(left / 4));
         let (time, memory) = (Some(time), self.limits.bytes_left());
-        Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.question.budget }
+        Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.options.budget }
     }
 
     /// Checks on a small budget whether a history is linearizable under an alternative `model`.
@@ -176,9 +180,9 @@ impl Asked<'_> {
         &self,
         document: &Document<A>,
         say: impl Fn(&Operation<A>) -> String,
-    ) -> Answer {
-        let judgement = convergence::judge(document, &say, self.limits);
-        self.with_page(judgement, document, |it| {
+    ) -> Judged {
+        let report = convergence::judge(document, &say, self.limits);
+        self.with_page(report, document, |it| {
             (document.names.show(it.action.key()).to_string(), say(it))
         })
     }
@@ -191,10 +195,10 @@ impl Asked<'_> {
         Ok(self.have_read(read_with(dialect, |each| self.adapted(each, adapt))?))
     }
 
-    pub(super) fn strings(&self) -> Result<Answer, Refusal> {
+    pub(super) fn strings(&self) -> Result<Judged, Refusal> {
         let document = self.read(&texts::Texts, |_| {})?;
         let formatter = KeyValueFormatter { names: &document.names };
-        let mut answer = match self.question.assumptions.initial() {
+        let mut answer = match self.options.assumptions.initial() {
             None => self.object(&document, &KeyValue, &formatter),
             Some(initial) => {
                 let value = if let Datum::Text(text) = initial {
@@ -210,12 +214,12 @@ impl Asked<'_> {
             }
         };
         if answer.is_legal() {
-            answer.warning = Ambiguity::of_texts(&document.operations).warning();
+            answer.report.warning = Ambiguity::of_texts(&document.operations).warning();
         }
         Ok(answer)
     }
 
-    pub(super) fn set(&self) -> Result<Answer, Refusal> {
+    pub(super) fn set(&self) -> Result<Judged, Refusal> {
         let document = self.read(&objects::Sets, |record| {
             let is_read = record.f.as_deref() == Some("read");
             if is_read && record.kind == Kind::Ok && record.value == Some(Datum::Nil) {
@@ -230,14 +234,14 @@ impl Asked<'_> {
         })
     }
 
-    pub(super) fn queue(&self) -> Result<Answer, Refusal> {
+    pub(super) fn queue(&self) -> Result<Judged, Refusal> {
         let document = self.read(&objects::Queues, |_| {})?;
         let mut answer =
             self.object(&document, &Queue, &ObjectFormatter { names: &document.names });
         if answer.is_illegal() {
             let unordered = map(&document.operations, |it| UnorderedAction(*it));
             if self.alternative(&unordered, &UnorderedQueue::of(&unordered)) == Some(true) {
-                answer.notes.push(
+                answer.report.notes.push(
                     "the verdict assumes first in, first out; with --model unordered-queue the \
                      history is linearizable"
                         .to_owned(),
@@ -247,17 +251,17 @@ impl Asked<'_> {
         Ok(answer)
     }
 
-    pub(super) fn unordered_queue(&self) -> Result<Answer, Refusal> {
+    pub(super) fn unordered_queue(&self) -> Result<Judged, Refusal> {
         let document = Workload::TotalQueue.read(|each| self.entries(each))?;
         let document = self.have_read(queue_history(&document));
         let model = UnorderedQueue::of(&document.operations);
         Ok(self.object(&document, &model, &UnorderedQueueFormatter(&document.names)))
     }
 
-    pub(super) fn mutex(&self) -> Result<Answer, Refusal> {
+    pub(super) fn mutex(&self) -> Result<Judged, Refusal> {
         let mut document = self.read(&objects::Mutexes, |_| {})?;
         let usual = if self.is_jepsen { Release::Anyone } else { Release::Holder };
-        let anyone = self.question.assumptions.release.unwrap_or(usual) == Release::Anyone;
+        let anyone = self.options.assumptions.release.unwrap_or(usual) == Release::Anyone;
         // To let anyone release the mutex, treat all processes as one process, which is then always
         // the holder.
         let mut other = map(&document.operations, |it| MutexAction { process: 0, ..*it });
@@ -267,10 +271,10 @@ impl Asked<'_> {
         let formatter =
             MutexFormatter { words: ObjectFormatter { names: &document.names }, anyone };
         let mut answer = self.object(&document, &Mutex, &formatter);
-        if anyone && self.question.assumptions.release.is_none() {
+        if anyone && self.options.assumptions.release.is_none() {
             answer.doubt = Some(Doubt::Release);
         } else if !anyone && answer.is_illegal() && self.alternative(&other, &Mutex) == Some(true) {
-            answer.notes.push(
+            answer.report.notes.push(
                 "the verdict assumes that only its holder may release the mutex; with --release \
                  anyone the history is linearizable"
                     .to_owned(),
@@ -279,7 +283,7 @@ impl Asked<'_> {
         Ok(answer)
     }
 
-    pub(super) fn counter(&self) -> Result<Answer, Refusal> {
+    pub(super) fn counter(&self) -> Result<Judged, Refusal> {
         let document = self.read(&objects::Counters, |_| {})?;
         let formatter = ObjectFormatter { names: &document.names };
         let starting_at = |amount| {
@@ -289,13 +293,13 @@ impl Asked<'_> {
             })
         };
         let initial =
-            if let Some(Datum::Number(it)) = self.question.assumptions.initial() { *it } else { 0 };
+            if let Some(Datum::Number(it)) = self.options.assumptions.initial() { *it } else { 0 };
         let mut answer = self.object(&document, &starting_at(initial), &PresetFormatter(formatter));
         if answer.is_illegal()
             && let Some(other) = counter_offset(&document.operations).filter(|it| *it != initial)
             && self.holds_otherwise(&document.operations, &starting_at(other))
         {
-            answer.notes.push(format!(
+            answer.report.notes.push(format!(
                 "the verdict assumes that counters start at {initial}; with --initial {other} the \
                  history is {}",
                 self.property()
@@ -304,21 +308,21 @@ impl Asked<'_> {
         Ok(answer)
     }
 
-    pub(super) fn program(&self) -> Result<Answer, Refusal> {
-        let command = self.question.program.as_deref();
+    pub(super) fn program(&self) -> Result<Judged, Refusal> {
+        let command = self.options.program.as_deref();
         let command = command.ok_or_else(|| "model program needs --model-program".to_owned())?;
         let program =
-            Program::start(command, self.question.assumptions.initial().unwrap_or(&Datum::Nil));
+            Program::start(command, self.options.assumptions.initial().unwrap_or(&Datum::Nil));
         let program =
             program.map_err(|error| format!("cannot start the model program: {error}"))?;
-        let model = AnyOf(program.omitting(self.question.omitted_fields.iter().cloned()));
+        let model = AnyOf(program.omitting(self.options.omitted_fields.iter().cloned()));
         let document = self.read(&model.0, |_| {})?;
         let answer =
             self.object(&document, &model, &ProgramFormatter::new(&model.0, &document.names));
         model.0.finish().map_or(Ok(answer), |failure| Err(failure.into()))
     }
 
-    pub(super) fn siblings(&self) -> Result<Answer, Refusal> {
+    pub(super) fn siblings(&self) -> Result<Judged, Refusal> {
         let document = self.read(&siblings::Siblings, |_| {})?;
         let names = &document.names;
         let list = |values: &BTreeSet<Token>| {

@@ -4,12 +4,12 @@
 
 use std::time::{Duration, Instant};
 
-use lincheck::judge::Finding;
+use lincheck::format::Format;
 
-use super::{Answer, Asked, Known, Question, Survey, spare};
+use super::{Asked, Judged, Known, Options, Survey, spare};
 use crate::assumptions::{NilReads, Release};
 use crate::coverage::{Gap, MISSING_KEYS};
-use crate::names::{FormatName, LevelName, ModelName};
+use crate::names::{LevelName, ModelName};
 use crate::order::Order;
 use crate::pairs::{Pairs, Reading};
 
@@ -60,22 +60,22 @@ impl Doubt {
         }
     }
 
-    /// Returns the question to ask under the other interpretation.
-    fn other(self, asked: &Asked<'_>) -> Question {
-        let mut question = Question { model: Some(asked.model), ..asked.question.bare() };
+    /// Returns the options of the check under the other interpretation.
+    fn other(self, asked: &Asked<'_>) -> Options {
+        let mut options = Options { model: Some(asked.model), ..asked.options.bare() };
         match self {
-            Self::NilReads => question.assumptions.nil_reads = Some(NilReads::Absent),
-            Self::Release => question.assumptions.release = Some(Release::Holder),
+            Self::NilReads => options.assumptions.nil_reads = Some(NilReads::Absent),
+            Self::Release => options.assumptions.release = Some(Release::Holder),
             Self::Level => {
-                question.level = Some(LevelName::Linearizable);
-                question.model = question
+                options.level = Some(LevelName::Linearizable);
+                options.model = options
                     .model
                     .map(|it| if it == ModelName::Set { ModelName::SetFull } else { it });
             }
-            Self::Order(order) => question.assumptions.order = Some(order),
-            Self::Pairs(pairs) => question.assumptions.pairs = Some(pairs),
+            Self::Order(order) => options.assumptions.order = Some(order),
+            Self::Pairs(pairs) => options.assumptions.pairs = Some(pairs),
         }
-        question
+        options
     }
 }
 
@@ -87,7 +87,7 @@ const PAIRS: &str = "whether each value [a b] is a key and a value, as with jeps
 impl Asked<'_> {
     /// Computes the answer, then checks the alternative to each assumption behind it. If a verdict
     /// differs, the answer becomes undecided.
-    pub(super) fn settled(&self) -> Result<Answer, String> {
+    pub(super) fn settled(&self) -> Result<Judged, String> {
         let start = Instant::now();
         let mut answer = self.answer();
         if answer.is_err() && self.survey.clock.get().is_unsorted {
@@ -101,44 +101,46 @@ impl Asked<'_> {
             }
             match self.survey.coverage.borrow().gap() {
                 Some(Gap::Fatal(reason)) => return Ok(self.undecided(answer, reason)),
-                Some(Gap::Minor(note)) => answer.notes.push(note),
+                Some(Gap::Minor(note)) => answer.report.notes.push(note),
                 None => {}
             }
         }
         if self.survey.must_sort.get() && self.order().is_none() {
-            answer.notes.push("the times step back, so the events were sorted by time".to_owned());
+            answer
+                .report
+                .notes
+                .push("the times step back, so the events were sorted by time".to_owned());
         }
         let time = self.limits.left().is_none().then(|| READING_TIME.max(4 * start.elapsed()));
         for doubt in self.doubts(&answer) {
-            let (question, limits) = (&doubt.other(self), &spare(self.question, self.limits, time));
+            let (options, limits) = (&doubt.other(self), &spare(self.options, self.limits, time));
             let (known, survey) = (&Known::default(), &Survey::default());
             let (model, level) =
-                (question.model.unwrap_or(self.model), question.level.unwrap_or(self.level));
-            let pairs = question.assumptions.pairs.map_or(self.pairs, Reading::certain);
-            let other = Asked { question, limits, known, survey, pairs, model, level, ..*self };
+                (options.model.unwrap_or(self.model), options.level.unwrap_or(self.level));
+            let pairs = options.assumptions.pairs.map_or(self.pairs, Reading::certain);
+            let other = Asked { options, limits, known, survey, pairs, model, level, ..*self };
             let other = match other.settled() {
                 Ok(other) => other,
                 // The other interpretation may be the right one, and the program may have failed
                 // only because of a bug. So the failure does not rule that interpretation out.
                 Err(error) if model == ModelName::Program && matches!(doubt, Doubt::Pairs(_)) => {
                     let (first, second, subject) = doubt.words();
-                    let verdict = answer.judgement.finding.name();
+                    let verdict = answer.report.finding.name();
                     let reason = format!(
                         "the verdict depends on {subject}: with {first} the history is {verdict}, and \
                          with {second} the model program fails"
                     );
-                    answer.notes.push(format!("with {second}: {error}"));
+                    answer.report.notes.push(format!("with {second}: {error}"));
                     return Ok(self.undecided(answer, reason));
                 }
                 // Ignore an interpretation under which the file is not a valid history.
                 Err(_) => continue,
             };
-            let (verdict, otherwise) =
-                (answer.judgement.finding.name(), other.judgement.finding.name());
+            let (verdict, otherwise) = (answer.report.finding.name(), other.report.finding.name());
             if answer.is_tie_open && other.is_legal() {
                 // The line order is consistent with both the times and each client's own order, so
                 // a history that is legal in line order is legal.
-                answer = Answer { page: answer.page, ..other };
+                answer = Judged { page: answer.page, ..other };
                 self.retitle(&mut answer);
             } else if verdict != otherwise {
                 let (first, second, subject) = doubt.words();
@@ -146,19 +148,15 @@ impl Asked<'_> {
                     "the verdict depends on {subject}: with {first} the history is {verdict}, and with \
                      {second} it is {otherwise}"
                 );
-                let detail = match other.judgement.finding {
-                    Finding::Illegal { explanation, .. } => Some(explanation.summary),
-                    Finding::Undecided { reason } => Some(reason),
-                    Finding::Legal(_) => None,
-                };
-                answer.notes.extend(detail.map(|detail| format!("with {second}: {detail}")));
+                let detail = other.report.finding.reason();
+                answer.report.notes.extend(detail.map(|detail| format!("with {second}: {detail}")));
                 return Ok(self.undecided(answer, reason));
             }
         }
         Ok(answer)
     }
 
-    fn doubts(&self, answer: &Answer) -> Vec<Doubt> {
+    fn doubts(&self, answer: &Judged) -> Vec<Doubt> {
         let mut doubts = Vec::new();
         let (clock, is_legal) = (self.survey.clock.get(), answer.is_legal());
         let is_decided = is_legal || answer.is_illegal();
@@ -167,12 +165,11 @@ impl Asked<'_> {
         }
         if is_legal {
             doubts.extend(answer.doubt);
-            let is_guessed =
-                self.format == FormatName::JepsenJson && self.question.format.is_none();
+            let is_guessed = self.format == Format::JepsenJson && self.options.format.is_none();
             let is_weaker =
                 matches!(self.model, ModelName::Set | ModelName::SetFull | ModelName::Counter);
             let is_given =
-                self.question.level.is_some() || self.question.model == Some(ModelName::SetFull);
+                self.options.level.is_some() || self.options.model == Some(ModelName::SetFull);
             doubts.extend((is_guessed && is_weaker && !is_given).then_some(Doubt::Level));
         }
         if self.order().is_some() || self.survey.is_joined.get() {

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lincheck::Finding;
 use lincheck::ambiguity::Ambiguity;
 use lincheck::explain::{CellFormatter, ModelFormatter};
 use lincheck::format::datum::Datum;
 use lincheck::format::edn;
 use lincheck::format::knossos::{self, Conventions};
 use lincheck::format::{Document, Vocabulary, read_with};
-use lincheck::judge::Finding;
 use lincheck::levels::{causal, convergence, session};
 use lincheck::models::multi_register::{
     self, MultiAction, MultiRegister, MultiRegisterFormatter, Step,
@@ -18,7 +18,7 @@ use lincheck::models::preset::{Preset, PresetFormatter};
 use lincheck::replay::Perform;
 use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
 
-use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Refusal, spare};
+use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Refusal, spare};
 use crate::assumptions::{FailedCas, NilReads, initial_flag};
 use crate::names::{LevelName, ModelName, name};
 
@@ -26,8 +26,8 @@ use crate::names::{LevelName, ModelName, name};
 const CANDIDATES_MAX: usize = 3;
 
 /// The operations of an illegal history that make up its counterexample.
-fn counterexample<'a, A>(answer: &Answer, history: &'a [Operation<A>]) -> Vec<&'a Operation<A>> {
-    let Finding::Illegal { counterexample, .. } = &answer.judgement.finding else {
+fn counterexample<'a, A>(answer: &Judged, history: &'a [Operation<A>]) -> Vec<&'a Operation<A>> {
+    let Finding::Illegal { counterexample, .. } = &answer.report.finding else {
         return Vec::new();
     };
     counterexample.positions.iter().map(|at| &history[*at]).collect()
@@ -54,25 +54,25 @@ impl Asked<'_> {
         let is_knossos = self.is_jepsen
             && self.level == LevelName::Linearizable
             && self.model != ModelName::Item;
-        self.question.assumptions.nil_reads.map_or(is_knossos, |it| it == NilReads::Unknown)
+        self.options.assumptions.nil_reads.map_or(is_knossos, |it| it == NilReads::Unknown)
     }
 
     fn nil_doubt(&self, is_assumed: bool) -> Option<Doubt> {
-        (is_assumed && self.question.assumptions.nil_reads.is_none()).then_some(Doubt::NilReads)
+        (is_assumed && self.options.assumptions.nil_reads.is_none()).then_some(Doubt::NilReads)
     }
 
-    pub(super) fn registers(&self) -> Result<Answer, Refusal> {
+    pub(super) fn registers(&self) -> Result<Judged, Refusal> {
         let vocabulary = self.model.vocabulary().unwrap_or(Vocabulary::CasRegister);
         let mut conventions = Conventions::NATIVE;
         conventions.failed_cas_is_mismatch =
-            self.question.assumptions.failed_cas == FailedCas::Mismatch;
+            self.options.assumptions.failed_cas == FailedCas::Mismatch;
         let mut document =
             self.have_read(if self.is_jepsen || conventions != Conventions::NATIVE {
                 knossos::read_registers(vocabulary, conventions, |each| self.entries(each))?
             } else {
                 read_with(&vocabulary, |each| self.entries(each))?
             });
-        let initial = self.question.assumptions.initial();
+        let initial = self.options.assumptions.initial();
         let initial = initial.and_then(|it| it.any_token(&mut document.names));
         let unknown = self.known.operations.get().map(|(_, unknown)| *unknown);
         let depends_on_nil = self.nil_is_unknown() && self.forget_nil_reads(&mut document, initial);
@@ -87,16 +87,16 @@ impl Asked<'_> {
                 self.object(&document, &Preset::register(value), &PresetFormatter(formatter))
             }
         };
-        answer.judgement.unknown = unknown.unwrap_or(answer.judgement.unknown);
+        answer.report.unknown = unknown.unwrap_or(answer.report.unknown);
         if answer.is_legal() {
-            answer.warning = Ambiguity::of_cells(&document.operations).warning();
+            answer.report.warning = Ambiguity::of_cells(&document.operations).warning();
             answer.doubt = self.nil_doubt(depends_on_nil);
         } else {
             let part = counterexample(&answer, &document.operations);
             let seen = part.iter().filter(|it| it.is_known()).filter_map(|it| it.action.saw()?);
             let key = part.first().map(|it| it.action.key);
             let note = self.initial_note(&document, key, seen, Preset::register);
-            answer.notes.extend(note);
+            answer.report.notes.extend(note);
         }
         Ok(answer)
     }
@@ -107,30 +107,31 @@ impl Asked<'_> {
         document: &Document<CellAction>,
         initial: Option<Token>,
         formatter: &CellFormatter<'_>,
-    ) -> Answer {
+    ) -> Judged {
         let guarantees = self.level.guarantees();
         let judge = |initial, limits| match self.level.causality() {
-            Some(level) => causal::judge_from(document, initial, level, formatter, limits),
+            Some(level) => causal::judge(document, initial, level, formatter, limits),
             None if guarantees.is_empty() => {
-                convergence::judge_from(document, initial, &|it| formatter.action(it), limits)
+                convergence::judge_cells(document, initial, &|it| formatter.action(it), limits)
             }
-            None => session::judge_from(document, initial, &guarantees, formatter, limits),
+            None => session::judge(document, initial, &guarantees, formatter, limits),
         };
         let say =
             |it: &Operation<CellAction>| (formatter.key(&it.action.key), formatter.action(it));
         let mut answer = self.with_page(judge(initial, self.limits), document, say);
         if answer.is_legal() && self.level != LevelName::Convergence {
-            answer.notes.extend(ignored_reads_note(&document.operations));
+            answer.report.notes.extend(ignored_reads_note(&document.operations));
         }
         // If a single read is the whole counterexample, it saw a value that was never written. That
         // value may be the initial value.
-        let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
+        let limits = &spare(self.options, self.limits, Some(ALTERNATIVE_TIME));
         if let [read] = counterexample(&answer, &document.operations)[..]
             && let Some(Some(value)) = read.action.saw()
             && matches!(judge(Some(value), limits).finding, Finding::Legal(_))
         {
             let outcome = format!("the history is legal at {}", name(self.level));
             answer
+                .report
                 .notes
                 .push(self.starting_with(&document.names.show(value).to_string(), &outcome));
         }
@@ -201,7 +202,7 @@ impl Asked<'_> {
 
     /// Formats the note that the check has the given `outcome` if `value` is the initial value.
     pub(super) fn starting_with(&self, value: &str, outcome: &str) -> String {
-        let assumed = self.question.assumptions.initial();
+        let assumed = self.options.assumptions.initial();
         let assumed = assumed.map_or("empty".to_owned(), |it| format!("as {it}"));
         let flag = initial_flag(value);
         format!("the verdict assumes that registers start {assumed}; with {flag} {outcome}")
@@ -227,11 +228,11 @@ impl Asked<'_> {
             .then(|| self.starting_with(&map, &outcome))
     }
 
-    pub(super) fn multi_register(&self, nil_is_unknown: bool) -> Result<Answer, Refusal> {
+    pub(super) fn multi_register(&self, nil_is_unknown: bool) -> Result<Judged, Refusal> {
         let read = |conventions| multi_register::read(conventions, |each| self.entries(each));
         let conventions = if nil_is_unknown { Conventions::KNOSSOS } else { Conventions::NATIVE };
         let mut document = self.have_read(read(conventions)?);
-        let model = multi_register_from(&mut document, self.question.assumptions.initial());
+        let model = multi_register_from(&mut document, self.options.assumptions.initial());
         let mut answer = self.object(
             &document,
             &model,
@@ -247,7 +248,7 @@ impl Asked<'_> {
         let note =
             self.initial_note(&document, part.first().map(|it| it.action.key), seen, starting_at);
         if answer.is_illegal() {
-            answer.notes.extend(note.or_else(|| self.initial_map_note(&mut document)));
+            answer.report.notes.extend(note.or_else(|| self.initial_map_note(&mut document)));
         }
         Ok(answer)
     }

@@ -2,85 +2,54 @@
 
 use std::collections::HashSet;
 
+use lincheck::Finding;
 use lincheck::Names;
 use lincheck::format::Problem;
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind};
-use lincheck::format::transactions::read_with;
-use lincheck::judge::Finding;
 use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
-use lincheck::levels::transactions::judgement::{self, Judged};
-use lincheck::levels::transactions::{ListOperation, RealTime, VersionedOperation};
 
-use super::{ALTERNATIVE_TIME, Answer, Asked, Known, Placed, Refusal, spare};
+use super::{ALTERNATIVE_TIME, Asked, Judged, Known, Placed, Refusal, spare};
 use crate::assumptions::initial_flag;
 use crate::names::{LevelName, name};
 
 impl Asked<'_> {
-    pub(super) fn transactions(&self, objects: Objects) -> Result<Answer, Refusal> {
-        let initial = self.question.assumptions.initial();
+    pub(super) fn transactions(&self, objects: Objects) -> Result<Judged, Refusal> {
+        let initial = self.options.assumptions.initial();
         let history = History::read(objects, initial, |each| self.entries(each))?;
-        let (mut answer, is_ambiguous) = self.isolation(&history)?;
+        let mut answer = self.isolation(&history)?;
         // If a value is written more than once, only a search can decide, and the search checks
         // strict serializability.
-        let is_open = is_ambiguous && !answer.is_illegal();
+        let is_open = answer.report.is_ambiguous && !answer.is_illegal();
         if is_open && self.level == LevelName::StrictSerializable {
             // The search cannot read transactions that have no invocation event. In that case, keep
             // the first answer.
             return self.multi_register(false).or(Ok(answer));
         }
         drop(history);
-        if objects == Objects::Lists {
-            answer.reported = self.as_first_released::<ListOperation>(&answer);
-        } else if answer.is_illegal() && answer.notes.is_empty() && initial.is_none() {
-            answer.notes.extend(self.early_read_note());
+        let is_unexplained = answer.is_illegal() && answer.report.notes.is_empty();
+        if objects == Objects::Registers && is_unexplained && initial.is_none() {
+            answer.report.notes.extend(self.early_read_note());
         }
         Ok(answer)
     }
 
-    pub(super) fn versioned(&self) -> Result<Answer, Refusal> {
-        let document = read_with(|each| self.entries(each))?;
-        let history = History::of_versioned(document).map_err(|error| error.to_string())?;
-        let (answer, _) = self.isolation(&history)?;
-        drop(history);
-        Ok(Answer { reported: self.as_first_released::<VersionedOperation>(&answer), ..answer })
-    }
-
-    /// Returns the violation in the form in which the first release reported it, if that release
-    /// could check this history. Other programs read that release's anomaly names, such as `G2`,
-    /// from the reports.
-    fn as_first_released<O: Judged>(&self, answer: &Answer) -> Option<Finding> {
-        let is_strict = self.level == LevelName::StrictSerializable;
-        let was_released = is_strict || self.level == LevelName::Serializable;
-        if !(was_released && self.question.reports && answer.is_illegal()) {
-            return None;
-        }
-        let real_time = if is_strict { RealTime::Respected } else { RealTime::Ignored };
-        let limits = &spare(self.question, self.limits, None);
-        let document = read_with::<O>(|each| {
-            Asked { limits, ..*self }.entries(&mut |line, entry| match &entry {
-                // The first release did not support independent keys. This error only serves to
-                // stop the reader.
-                Entry::Event(it) if self.is_jepsen && it.key.is_some() => Err(Problem::Empty),
-                Entry::Event(_) | Entry::Fault(_) => each(line, entry),
-            })
-        });
-        let finding = judgement::judge(&document.ok()?, real_time, limits).ok()?.finding;
-        matches!(finding, Finding::Illegal { .. }).then_some(finding)
+    pub(super) fn versioned(&self) -> Result<Judged, Refusal> {
+        self.isolation(&History::read_versioned(|each| self.entries(each))?)
     }
 
     /// Looks for a value that is read before it is written, and returns a note if the violation
     /// disappears when the registers start with that value.
     fn early_read_note(&self) -> Option<String> {
-        let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
+        let limits = &spare(self.options, self.limits, Some(ALTERNATIVE_TIME));
         let value = Asked { limits, ..*self }.first_early_read()?;
         let mut names = Names::default();
         let token = value.any_token(&mut names)?;
-        let mut question = self.question.bare();
-        question.assumptions.initial = Some(value);
-        let other = Asked { question: &question, limits, known: &Known::default(), ..*self };
+        let mut options = self.options.bare();
+        options.assumptions.initial = Some(value);
+        let other = Asked { options: &options, limits, known: &Known::default(), ..*self };
         let other = other.transactions(Objects::Registers).ok()?;
-        let outcome = match other.judgement.finding {
+        let outcome = match other.report.finding {
             Finding::Legal(_) => format!("the history is legal at {}", name(self.level)),
             Finding::Undecided { .. } => "the history is undecided".to_owned(),
             Finding::Illegal { .. } => return None,
@@ -110,26 +79,22 @@ impl Asked<'_> {
         found.filter(|value| *value != Datum::Nil)
     }
 
-    /// Checks the isolation level. Also returns whether a value that was written twice prevented
-    /// the dependencies from being inferred.
-    fn isolation(&self, history: &History) -> Result<(Answer, bool), Refusal> {
+    fn isolation(&self, history: &History) -> Result<Judged, Refusal> {
         self.known.operations.get_or_init(|| history.counts());
         // Linearizability of transactions is strict serializability.
         let [.., strict] = Isolation::ALL;
         let level = self.level.isolation().unwrap_or(strict);
-        let is_wanted = self.question.evidence || self.question.page;
+        let is_wanted = self.options.evidence || self.options.page;
         let listing = if is_wanted { Listing::Always } else { Listing::IfViolated };
         let report = isolation::judge(history, level, listing, self.limits);
-        let report = report.map_err(|error| error.to_string())?;
-        let (anomalies, ruled_out) = (report.anomalies, report.ruled_out);
-        let mut answer = Answer { anomalies, ruled_out, ..self.done(report.judgement) };
-        if let Some(value) = report.unwritten {
+        let mut answer = self.done(report.map_err(|error| error.to_string())?);
+        if let Some(value) = answer.report.unwritten.take() {
             let flag = initial_flag(&value);
-            answer.notes.push(format!(
+            answer.report.notes.push(format!(
                 "{value} is read but never written; if the registers start with it, give {flag}"
             ));
         }
-        if self.question.evidence {
+        if self.options.evidence {
             let place = |at: &usize| {
                 let it = history.operation(*at);
                 Placed {
@@ -140,19 +105,21 @@ impl Asked<'_> {
                     state: None,
                 }
             };
-            answer.order = match &answer.judgement.finding {
+            answer.order = match &answer.report.finding {
                 Finding::Legal(order) => Some(order.iter().map(place).collect()),
-                Finding::Illegal { .. } => Some(report.partial_order.iter().map(place).collect()),
+                Finding::Illegal { .. } => {
+                    Some(answer.report.partial_order.iter().map(place).collect())
+                }
                 Finding::Undecided { .. } => None,
             };
         }
-        if self.question.page {
+        if self.options.page {
             let operations: Vec<_> =
                 (0..history.counts().0).map(|at| history.operation(at)).collect();
-            let page = self.empty_page(&answer.judgement, history.faults());
+            let page = self.empty_page(&answer.report, history.faults());
             answer.page =
                 Some(page.with_bars(&operations, |it| (String::new(), it.action.clone())));
         }
-        Ok((answer, report.is_ambiguous))
+        Ok(answer)
     }
 }

@@ -1,48 +1,47 @@
 //! Workloads that are judged by an invariant.
 
+use lincheck::Report;
 use lincheck::format::Document;
 use lincheck::models::bank::{Bank, BankFormatter};
-use lincheck::workloads::{self, Call, Report, Workload, bank_history};
+use lincheck::workloads::{self, Call, Workload, bank_history};
 
-use super::{Answer, Asked, Refusal};
+use super::{Asked, Judged, Refusal};
 use crate::names::LevelName;
 
 impl Asked<'_> {
-    pub(super) fn workload(&self, workload: Workload) -> Result<Answer, Refusal> {
+    pub(super) fn workload(&self, workload: Workload) -> Result<Judged, Refusal> {
         let mut document = self.have_read(workload.read(|each| self.entries(each))?);
-        let initial = self.question.assumptions.initial();
+        let initial = self.options.assumptions.initial();
         let initial = initial.and_then(|value| value.any_token(&mut document.names));
-        Ok(self.invariant(&document, workloads::judge_from(&document, initial, workload)))
+        Ok(self.invariant(&document, workloads::judge(&document, workload, initial, None)))
     }
 
-    fn invariant(&self, document: &Document<Call>, report: Report) -> Answer {
+    fn invariant(&self, document: &Document<Call>, report: Report) -> Judged {
         let names = &document.names;
-        let answer = self.with_page(report.judgement, document, |it| {
+        self.with_page(report, document, |it| {
             (names.show(it.action.key()).to_string(), Call::words(it, names))
-        });
-        Answer { notes: report.notes, violations: report.violations, ..answer }
+        })
     }
 
-    pub(super) fn bank(&self) -> Result<Answer, Refusal> {
-        let (given, test_map) = (&self.question.assumptions, self.test_map);
+    pub(super) fn bank(&self) -> Result<Judged, Refusal> {
+        let (given, test_map) = (&self.options.assumptions, self.test_map);
         let negative_balances = given.negative_balances || test_map.negative_balances;
         let workload = Workload::Bank { total: given.total.or(test_map.total), negative_balances };
         let mut document = self.have_read(workload.read(|each| self.entries(each))?);
         let accounts = test_map.accounts.as_ref();
         let accounts = accounts.map(|it| workloads::accounts(it, &mut document.names));
-        let report = workloads::judge_with_accounts(&document, workload, accounts.as_ref());
+        let report = workloads::judge(&document, workload, None, accounts.as_ref());
         let mut answer = self.invariant(&document, report);
         if let (None, Some(total)) = (given.total, test_map.total) {
-            answer.notes.push(format!(
+            answer.report.notes.push(format!(
                 "the total is {total}, as the test map in jepsen.log says; --total sets another"
             ));
         }
         if self.level == LevelName::Linearizable && answer.is_legal() {
             let document = bank_history(&document);
-            answer = Answer {
-                notes: answer.notes,
-                ..self.object(&document, &Bank, &BankFormatter(&document.names))
-            };
+            let notes = answer.report.notes;
+            answer = self.object(&document, &Bank, &BankFormatter(&document.names));
+            answer.report.notes = notes;
         }
         Ok(answer)
     }

@@ -1,0 +1,34 @@
+//! Tests of the whole library, most of which compare it with a brute-force search.
+
+mod generator;
+mod hard;
+mod random;
+mod second_opinions;
+mod snapshot_store;
+mod store;
+
+mod budgets;
+mod causal_oracle;
+mod convergence_oracle;
+mod explanations;
+mod formats;
+mod generated_histories;
+mod intermediate_oracle;
+mod isolation_oracle;
+mod key_value_oracle;
+mod levels;
+mod objects_oracle;
+mod oracle;
+mod quick;
+mod real_histories;
+mod steps;
+mod streams;
+mod versioned_oracle;
+mod workloads_oracle;
+mod zones;
+
+/// Returns the number of random histories that a test should try: `LINCHECK_FUZZ_CASES` if it is
+/// set, and otherwise `usual`.
+fn cases(usual: u64) -> u64 {
+    std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|it| it.parse().ok()).unwrap_or(usual)
+}
