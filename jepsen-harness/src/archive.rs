@@ -13,16 +13,16 @@ use crate::judge::Property;
 
 /// The metadata that is stored with a run's history, which is enough to repeat the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub(crate) struct Record {
     /// The version of this file format.
-    pub version: u32,
+    pub(crate) version: u32,
     /// The version of the harness.
-    pub harness: String,
+    pub(crate) harness: String,
     /// The arguments of `jepsen`, except `--out`.
-    pub arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
     /// The run's verdict, or `None` if it is still running or was interrupted.
     #[serde(default)]
-    pub verdict: Option<String>,
+    pub(crate) verdict: Option<String>,
 }
 
 /// The name of a record's file.
@@ -33,7 +33,7 @@ const LATEST: &str = "latest";
 impl Record {
     /// Creates the record of a run that is starting.
     #[must_use]
-    pub fn new(arguments: Vec<String>) -> Self {
+    pub(crate) fn new(arguments: Vec<String>) -> Self {
         let harness = env!("CARGO_PKG_VERSION").to_owned();
         Self { version: 1, harness, arguments, verdict: None }
     }
@@ -43,7 +43,7 @@ impl Record {
     /// # Errors
     ///
     /// If the file cannot be written.
-    pub fn write(&self, directory: &Path) -> Result<()> {
+    pub(crate) fn write(&self, directory: &Path) -> Result<()> {
         let file = directory.join(RECORD);
         let text = serde_json::to_string_pretty(self)?;
         fs::write(&file, text + "\n").with_context(|| format!("cannot write {}", file.display()))
@@ -54,7 +54,7 @@ impl Record {
     /// # Errors
     ///
     /// If the directory has no valid record, or the record has an unsupported version.
-    pub fn read(directory: &Path) -> Result<Self> {
+    pub(crate) fn read(directory: &Path) -> Result<Self> {
         let file = directory.join(RECORD);
         let name = || format!("{} is not a recorded run", file.display());
         let record: Self = serde_json::from_str(&fs::read_to_string(&file).with_context(name)?)
@@ -66,12 +66,12 @@ impl Record {
 
 /// A directory of runs.
 #[derive(Clone, Debug)]
-pub struct Archive(PathBuf);
+pub(crate) struct Archive(PathBuf);
 
 impl Archive {
     /// Opens the archive in `directory`, which need not exist yet.
     #[must_use]
-    pub fn new(directory: PathBuf) -> Self {
+    pub(crate) fn new(directory: PathBuf) -> Self {
         Self(directory)
     }
 
@@ -80,7 +80,7 @@ impl Archive {
     /// # Errors
     ///
     /// If the directory or the link cannot be created.
-    pub fn begin(&self) -> io::Result<PathBuf> {
+    pub(crate) fn begin(&self) -> io::Result<PathBuf> {
         fs::create_dir_all(&self.0)?;
         let mut number = self.numbers().last().map_or(1, |last| last + 1);
         let directory = loop {
@@ -102,13 +102,13 @@ impl Archive {
 
     /// Returns the directory of the run with this number.
     #[must_use]
-    pub fn directory(&self, number: u64) -> PathBuf {
+    pub(crate) fn directory(&self, number: u64) -> PathBuf {
         self.0.join(format!("{PREFIX}{number}"))
     }
 
     /// Returns the number and record of every run, oldest first.
     #[must_use]
-    pub fn runs(&self) -> Vec<(u64, Record)> {
+    pub(crate) fn runs(&self) -> Vec<(u64, Record)> {
         let read = |number| Some((number, Record::read(&self.directory(number)).ok()?));
         self.numbers().into_iter().filter_map(read).collect()
     }
@@ -144,7 +144,7 @@ pub(crate) fn write_settings<'a>(
 /// # Errors
 ///
 /// If something cannot be removed.
-pub fn remove_disks(directory: &Path) -> io::Result<()> {
+pub(crate) fn remove_disks(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_name().to_string_lossy().starts_with("data-") {

@@ -16,29 +16,29 @@ use crate::output;
 use crate::verdict::Verdict;
 
 /// The exit code for invalid arguments.
-pub const UNUSABLE: u8 = 2;
+pub(crate) const UNUSABLE: u8 = 2;
 /// The exit code for an inconclusive run.
-pub const VOID: u8 = 3;
+pub(crate) const VOID: u8 = 3;
 /// The exit code for a failed build or a bug in the harness.
-pub const BROKEN: u8 = 101;
+pub(crate) const BROKEN: u8 = 101;
 
 /// The error and the exit code of a program that ends before its verdict.
 pub struct Failure {
     /// The exit code.
-    pub code: u8,
+    pub(crate) code: u8,
     /// The message for the user.
     pub error: anyhow::Error,
 }
 
 impl Failure {
     /// Returns a function that wraps an error in a `Failure` with this exit code.
-    pub fn with(code: u8) -> impl FnOnce(anyhow::Error) -> Self {
+    pub(crate) fn with(code: u8) -> impl FnOnce(anyhow::Error) -> Self {
         move |error| Self { code, error }
     }
 
     /// Creates the failure for invalid arguments. `text` says which arguments are wrong, and why.
     #[must_use]
-    pub fn unusable(text: String) -> Self {
+    pub(crate) fn unusable(text: String) -> Self {
         Self { code: UNUSABLE, error: anyhow::Error::msg(text) }
     }
 }
@@ -49,7 +49,7 @@ impl Failure {
 /// # Errors
 ///
 /// If `out` cannot be a directory or `junit` cannot be a file.
-pub fn writable(out: &Path, junit: Option<&Path>) -> Result<(), Failure> {
+pub(crate) fn writable(out: &Path, junit: Option<&Path>) -> Result<(), Failure> {
     if out.exists() && !out.is_dir() {
         return Err(Failure::unusable(format!("--out {} is not a directory", out.display())));
     }
@@ -76,7 +76,7 @@ pub fn writable(out: &Path, junit: Option<&Path>) -> Result<(), Failure> {
 /// # Errors
 ///
 /// If the file cannot be written.
-pub fn write_junit(file: &Path, text: &str) -> Result<(), Failure> {
+pub(crate) fn write_junit(file: &Path, text: &str) -> Result<(), Failure> {
     fs::write(file, text).map_err(|error| {
         Failure::unusable(format!("cannot write --junit {}: {error}", file.display()))
     })
@@ -87,7 +87,7 @@ pub fn write_junit(file: &Path, text: &str) -> Result<(), Failure> {
 /// # Errors
 ///
 /// If the last seed would overflow.
-pub fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
+pub(crate) fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
     first.checked_add(count.saturating_sub(1)).ok_or_else(|| {
         let max = u64::MAX;
         Failure::unusable(format!("--seed {first} overflows: {count} runs need seeds up to {max}"))
@@ -99,7 +99,7 @@ pub fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
 /// # Errors
 ///
 /// If standard output cannot be written.
-pub fn print(text: &str, exit_code: u8) -> Result<(), Failure> {
+pub(crate) fn print(text: &str, exit_code: u8) -> Result<(), Failure> {
     let violated = Verdict::Violated.exit_code();
     let code = if exit_code == violated { violated } else { UNUSABLE };
     output::print(text).map_err(|error| Failure { code, error: lost(&error) })
@@ -116,7 +116,11 @@ fn lost(error: &io::Error) -> anyhow::Error {
 ///
 /// If the program does not exist. If it was looked up in the PATH, the message suggests installing
 /// `source`.
-pub fn installed(name: &str, source: &str, given: Option<&PathBuf>) -> Result<PathBuf, Failure> {
+pub(crate) fn installed(
+    name: &str,
+    source: &str,
+    given: Option<&PathBuf>,
+) -> Result<PathBuf, Failure> {
     if let Some(given) = given {
         let missing = || Failure::unusable(format!("there is no program {}", given.display()));
         return if given.is_file() { Ok(given.clone()) } else { Err(missing()) };
@@ -163,7 +167,7 @@ pub fn programs(
 /// # Errors
 ///
 /// If it cannot be built or found.
-pub fn program(program: Program) -> Result<PathBuf, Failure> {
+pub(crate) fn program(program: Program) -> Result<PathBuf, Failure> {
     let found = find(&[program]).map_err(Failure::with(BROKEN))?;
     found.into_iter().next().ok_or_else(|| Failure {
         code: BROKEN,
@@ -176,7 +180,10 @@ pub fn program(program: Program) -> Result<PathBuf, Failure> {
 /// # Errors
 ///
 /// If standard output cannot be written.
-pub fn completions(shell: clap_complete::Shell, mut program: clap::Command) -> Result<u8, Failure> {
+pub(crate) fn completions(
+    shell: clap_complete::Shell,
+    mut program: clap::Command,
+) -> Result<u8, Failure> {
     // Write to a buffer first, because `generate` panics on a write error.
     let (name, mut script) = (program.get_name().to_owned(), Vec::new());
     clap_complete::generate(shell, &mut program, name, &mut script);
@@ -185,7 +192,7 @@ pub fn completions(shell: clap_complete::Shell, mut program: clap::Command) -> R
 
 /// Runs `program` until it finishes or a signal arrives. On a signal the future is dropped, which
 /// kills the processes that it started.
-pub fn main(program: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
+pub(crate) fn main(program: impl Future<Output = Result<u8, Failure>>) -> ExitCode {
     let runtime = match runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -10,10 +10,10 @@ use crate::models::{CheckedModel, output, parse};
 use crate::verdict::{Row, Verdict, grouped};
 
 /// The first four entries of [`ROWS`].
-pub const PROTOCOLS: [&str; 4] = ["election", "replication", "quorum", "split"];
+pub(crate) const PROTOCOLS: [&str; 4] = ["election", "replication", "quorum", "split"];
 
 /// The protocols that have a row of their own in the summary, in order.
-pub const ROWS: &[&str] =
+pub(crate) const ROWS: &[&str] =
     &["election", "replication", "quorum", "split", "transactions", "control-plane"];
 
 /// The preferred maximum size of a cross-checked model. Stateright explores this many states in
@@ -22,14 +22,13 @@ const STATES_MAX: u64 = 50_000;
 
 /// The result of one model, with what is needed to group it and to repeat it.
 #[derive(Clone, Debug, Deserialize)]
-#[non_exhaustive]
-pub struct Exploration {
+pub(crate) struct Exploration {
     /// The result.
     #[serde(flatten)]
-    pub checked: CheckedModel,
+    pub(crate) checked: CheckedModel,
     /// The protocol under which the checker lists the model.
     #[serde(default)]
-    pub protocol: String,
+    pub(crate) protocol: String,
     #[serde(default)]
     served: Option<bool>,
     #[serde(default)]
@@ -44,7 +43,7 @@ impl Exploration {
     /// Returns the summary row that counts this model: one of [`ROWS`], or `other`. Returns `None`
     /// for a model of code that the server does not run.
     #[must_use]
-    pub fn row(&self) -> Option<&'static str> {
+    pub(crate) fn row(&self) -> Option<&'static str> {
         let row = match self.protocol.as_str() {
             "dynamo" => "quorum",
             "transaction" => "transactions",
@@ -65,7 +64,7 @@ struct Document {
 /// # Errors
 ///
 /// If the checker does not run, or does not print its document.
-pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
+pub(crate) async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
     check(model, &["--bounds", "quick"], traces).await
 }
 
@@ -74,7 +73,7 @@ pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
 /// # Errors
 ///
 /// If the file cannot be read, or does not hold the results of at least one model.
-pub fn read(file: &Path) -> Result<Vec<Exploration>> {
+pub(crate) fn read(file: &Path) -> Result<Vec<Exploration>> {
     let read = || {
         let document: Document = serde_json::from_slice(&std::fs::read(file)?)?;
         ensure!(!document.models.is_empty(), "it lists no model");
@@ -85,7 +84,7 @@ pub fn read(file: &Path) -> Result<Vec<Exploration>> {
 
 /// Runs stateright on one served model for each entry of [`ROWS`], and returns a row for each
 /// comparison.
-pub async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {
+pub(crate) async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {
     let mut rows = Vec::new();
     let is_due =
         |name: &&str| PROTOCOLS.contains(name) || explored.iter().any(|it| it.row() == Some(name));

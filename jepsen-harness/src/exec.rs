@@ -30,9 +30,9 @@ use lincheck::format::FormatError;
 use tokio::time::Instant;
 
 use crate::generator::Random;
+use crate::nemesis::schedule;
 use crate::nemesis::{Fault, catalog, injection};
 use crate::outcome::{Claim, Outcome, Recording, faults_row};
-use crate::schedule;
 use crate::verdict::{Row, Verdict};
 use crate::workload::{Load, Size};
 use config::Config;
@@ -42,12 +42,12 @@ use workload::Workload;
 
 /// The default faults for a run that specifies none. Those that do not apply to a system
 /// described by a file are skipped.
-pub const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
+pub(crate) const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
 
 /// An error caused by the configuration or the client program, rather than by the system under
 /// test.
 #[derive(Debug)]
-pub struct Unusable(String);
+pub(crate) struct Unusable(String);
 
 impl fmt::Display for Unusable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,21 +59,21 @@ impl std::error::Error for Unusable {}
 
 /// Command-line overrides for a configuration file.
 #[derive(Clone, Debug, Default)]
-pub struct Choices {
+pub(crate) struct Choices {
     /// The workloads, comma-separated. The default is every workload that the client supports.
-    pub workloads: Option<String>,
+    pub(crate) workloads: Option<String>,
     /// The faults, as for `jepsen run --faults`.
-    pub faults: Option<String>,
+    pub(crate) faults: Option<String>,
     /// The level at which every workload is checked.
-    pub level: Option<String>,
+    pub(crate) level: Option<String>,
     /// Variables of the form `NAME=VALUE`, each of which replaces or adds an entry of the `env`
     /// table.
-    pub env: Vec<String>,
+    pub(crate) env: Vec<String>,
 }
 
 /// A system with the workloads and faults to test it with.
 #[derive(Debug)]
-pub struct Test {
+pub(crate) struct Test {
     config: Config,
     workloads: Vec<(Workload, Claim)>,
     faults: Vec<Fault>,
@@ -81,22 +81,22 @@ pub struct Test {
 
 /// The settings for one run of a [`Test`].
 #[derive(Clone, Debug)]
-pub struct Run {
+pub(crate) struct Run {
     /// The directory for histories, logs and data.
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// How long the load lasts.
-    pub load_time: Duration,
+    pub(crate) load_time: Duration,
     /// The seed of the operations and of the fault schedule.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The number of clients, their rate and their timeout.
-    pub load: Load,
+    pub(crate) load: Load,
     /// How many keys a workload uses.
-    pub size: Size,
+    pub(crate) size: Size,
 }
 
 /// Returns the name of each workload that this target supports, with a description of its
 /// operations.
-pub fn workloads() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn workloads() -> impl Iterator<Item = (&'static str, &'static str)> {
     Workload::ALL.into_iter().map(|it| (it.name, it.does))
 }
 
@@ -106,7 +106,7 @@ impl Test {
     /// # Errors
     ///
     /// If the file is invalid, or one of `choices` does not apply to the system that it describes.
-    pub fn read(file: &std::path::Path, choices: &Choices) -> Result<Self> {
+    pub(crate) fn read(file: &std::path::Path, choices: &Choices) -> Result<Self> {
         let config =
             Config::read(file, &choices.env).with_context(|| file.display().to_string())?;
         let supported = &config.client.workloads;
@@ -145,13 +145,13 @@ impl Test {
 
     /// Returns the faults that are injected in turn.
     #[must_use]
-    pub fn faults(&self) -> &[Fault] {
+    pub(crate) fn faults(&self) -> &[Fault] {
         &self.faults
     }
 
     /// Returns the names of the workloads.
     #[must_use]
-    pub fn workloads(&self) -> Vec<&'static str> {
+    pub(crate) fn workloads(&self) -> Vec<&'static str> {
         self.workloads.iter().map(|(workload, _)| workload.name).collect()
     }
 
@@ -160,7 +160,7 @@ impl Test {
     /// # Errors
     ///
     /// If the system does not start. Returns [`Unusable`] if a client or a hook misbehaves.
-    pub async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Outcome> {
+    pub(crate) async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Outcome> {
         let make =
             || fs::create_dir_all(&run.directory).and_then(|()| run.directory.canonicalize());
         let directory =

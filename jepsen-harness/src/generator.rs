@@ -11,17 +11,17 @@ use crate::history::{Fields, Function};
 
 /// The source of a run's random choices. One seed determines them all, identically on every machine.
 #[derive(Clone, Debug)]
-pub struct Random(SplitMix64);
+pub(crate) struct Random(SplitMix64);
 
 impl Random {
     /// Creates a generator from a seed.
     #[must_use]
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// Returns the next random number.
-    pub fn draw(&mut self) -> u64 {
+    pub(crate) fn draw(&mut self) -> u64 {
         self.0.next_u64()
     }
 
@@ -31,7 +31,7 @@ impl Random {
     /// # Panics
     ///
     /// If `below` is 0.
-    pub fn below(&mut self, below: u64) -> u64 {
+    pub(crate) fn below(&mut self, below: u64) -> u64 {
         self.draw() % below
     }
 
@@ -40,13 +40,13 @@ impl Random {
     /// # Panics
     ///
     /// If `length` is 0.
-    pub fn index(&mut self, length: usize) -> usize {
+    pub(crate) fn index(&mut self, length: usize) -> usize {
         let index = self.below(u64::try_from(length).expect("a length fits in 64 bits"));
         usize::try_from(index).expect("below a length")
     }
 
     /// Puts a slice into random order.
-    pub fn shuffle<T>(&mut self, slice: &mut [T]) {
+    pub(crate) fn shuffle<T>(&mut self, slice: &mut [T]) {
         for end in (1..slice.len()).rev() {
             slice.swap(end, self.index(end + 1));
         }
@@ -55,32 +55,32 @@ impl Random {
 
 /// An operation that a client is to perform.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Operation {
+pub(crate) struct Operation {
     /// The kind of operation.
-    pub f: Function,
+    pub(crate) f: Function,
     /// The key of the object, if the operation is on a single object.
-    pub key: Option<String>,
+    pub(crate) key: Option<String>,
     /// The operation's arguments, under the field names that the checker expects.
-    pub fields: Fields,
+    pub(crate) fields: Fields,
 }
 
 impl Operation {
     /// Creates an operation on the object `key`.
     #[must_use]
-    pub fn on(f: Function, key: &str) -> Self {
+    pub(crate) fn on(f: Function, key: &str) -> Self {
         Self { f, key: Some(key.to_owned()), fields: Fields::new() }
     }
 
     /// Returns the operation with one more field.
     #[must_use]
-    pub fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.fields.insert(name.to_owned(), value.into());
         self
     }
 
     /// Returns whether the operation may change any data.
     #[must_use]
-    pub fn writes(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
         match self.f {
             Function::Get | Function::Read => false,
             Function::Txn => self.fields.contains_key("amount"),
@@ -96,19 +96,19 @@ impl Operation {
 
     /// Returns the operation's key, or an empty string if it has none.
     #[must_use]
-    pub fn key(&self) -> &str {
+    pub(crate) fn key(&self) -> &str {
         self.key.as_deref().unwrap_or_default()
     }
 
     /// Returns the value that the operation writes, if it is an integer.
     #[must_use]
-    pub fn value(&self) -> Option<i64> {
+    pub(crate) fn value(&self) -> Option<i64> {
         self.fields.get("value").and_then(Value::as_i64)
     }
 }
 
 /// The set of keys in use. Each key is replaced by a fresh one after a fixed number of operations.
-pub struct Keys {
+pub(crate) struct Keys {
     random: Random,
     active: Vec<ActiveKey>,
     operations_per_key: u64,
@@ -128,7 +128,7 @@ impl Keys {
     ///
     /// If there are no keys or no operations per key.
     #[must_use]
-    pub fn new(random: Random, keys: usize, operations_per_key: u64) -> Self {
+    pub(crate) fn new(random: Random, keys: usize, operations_per_key: u64) -> Self {
         assert!(keys > 0 && operations_per_key > 0, "a generator needs keys and operations");
         let mut made = Self { random, active: Vec::new(), operations_per_key, made: 0 };
         for _ in 0..keys {
@@ -139,7 +139,7 @@ impl Keys {
     }
 
     /// Picks an active key at random.
-    pub fn pick(&mut self) -> String {
+    pub(crate) fn pick(&mut self) -> String {
         let slot = self.random.index(self.active.len());
         if self.active[slot].operations_left == 0 {
             self.active[slot] = self.fresh();
@@ -151,7 +151,7 @@ impl Keys {
 
     /// Returns every key that was ever active, in order of creation.
     #[must_use]
-    pub fn all(&self) -> Vec<String> {
+    pub(crate) fn all(&self) -> Vec<String> {
         (1..=self.made).map(key_name).collect()
     }
 

@@ -8,12 +8,12 @@ use serde_json::{Map, Value, json};
 
 /// The id of a logical process in the history. A process has at most one operation in progress, and
 /// is never used again after an operation with an unknown outcome.
-pub type Process = u64;
+pub(crate) type Process = u64;
 
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
-pub enum Line {
+pub(crate) enum Line {
     /// An operation is invoked or returns.
     Operation(OperationLine),
     /// A fault begins or ends. The checker ignores these lines, but the report draws them.
@@ -23,7 +23,7 @@ pub enum Line {
 impl Line {
     /// Returns the line's time, in nanoseconds since the start of the run.
     #[must_use]
-    pub fn time(&self) -> u64 {
+    pub(crate) fn time(&self) -> u64 {
         match self {
             Self::Operation(line) => line.time,
             Self::Fault(line) => line.time,
@@ -33,37 +33,37 @@ impl Line {
 
 /// An operation is invoked or returns.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct OperationLine {
+pub(crate) struct OperationLine {
     /// The client.
-    pub process: Process,
+    pub(crate) process: Process,
     /// Whether this line is the invocation, or else how the operation ended.
     #[serde(rename = "type")]
-    pub stage: Stage,
+    pub(crate) stage: Stage,
     /// The kind of operation.
-    pub f: Function,
+    pub(crate) f: Function,
     /// The key of the object, if the operation is on a single object.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
+    pub(crate) key: Option<String>,
     /// The operation's arguments and results, such as the value, the condition and what was found,
     /// under the field names that the checker expects.
     #[serde(flatten)]
-    pub fields: Fields,
+    pub(crate) fields: Fields,
     /// Nanoseconds since the start of the run.
-    pub time: u64,
+    pub(crate) time: u64,
     /// The node to which the request was sent.
-    pub node: usize,
+    pub(crate) node: usize,
     /// Why the operation failed or is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 /// The named arguments or results of an operation.
-pub type Fields = Map<String, Value>;
+pub(crate) type Fields = Map<String, Value>;
 
 /// The stage of an operation: its invocation, or one of three outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Stage {
+pub(crate) enum Stage {
     /// The operation is about to be sent.
     Invoke,
     /// The operation completed with a result.
@@ -77,7 +77,7 @@ pub enum Stage {
 /// What an operation does, as the checker names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Function {
+pub(crate) enum Function {
     /// Reads an item.
     Get,
     /// Writes an item.
@@ -102,7 +102,7 @@ pub enum Function {
 
 /// The condition of a `put_if`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Condition {
+pub(crate) enum Condition {
     /// There is no item.
     Absent,
     /// There is an item.
@@ -123,24 +123,24 @@ impl From<Condition> for Value {
 
 /// A fault begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct FaultLine {
+pub(crate) struct FaultLine {
     /// Always `fault`, which distinguishes these lines from operations.
     #[serde(rename = "type")]
-    pub tag: FaultTag,
+    pub(crate) tag: FaultTag,
     /// The kind of fault, as on the command line.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The node that the fault affects, or `None` if it affects all nodes.
-    pub node: Option<usize>,
+    pub(crate) node: Option<usize>,
     /// Whether the fault begins or ends.
-    pub phase: Phase,
+    pub(crate) phase: Phase,
     /// Nanoseconds since the start of the run.
-    pub time: u64,
+    pub(crate) time: u64,
 }
 
 /// The constant `fault`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum FaultTag {
+pub(crate) enum FaultTag {
     /// The only value.
     Fault,
 }
@@ -148,7 +148,7 @@ pub enum FaultTag {
 /// Whether a fault begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Phase {
+pub(crate) enum Phase {
     /// The fault takes effect.
     Start,
     /// The fault is healed.

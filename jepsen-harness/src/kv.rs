@@ -22,14 +22,14 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::{Cluster, NODES, Setup};
 use crate::generator::Random;
 use crate::judge;
+use crate::nemesis::schedule::{self, PlannedFault};
 use crate::nemesis::{Effect, Fault, FaultReport, catalog, inject_faults};
 use crate::recorder::Histories;
-use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict};
 use crate::workload::Kind;
 use attempted_writes::AttemptedWrites;
 use client::Client;
-pub use command::Arguments;
+pub(crate) use command::Arguments;
 
 /// The grace period after which tombstones are collected. It is short, so that collection happens
 /// during a run and an outage can outlast it.
@@ -40,8 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What the clients do. Each workload has its own table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-#[non_exhaustive]
-pub enum Workload {
+pub(crate) enum Workload {
     /// Sloppy puts and deletes with last-write-wins and no hints: anti-entropy must make the replicas agree.
     Convergence,
     /// Sloppy puts and deletes with W=1: no acknowledged write is lost, and no deleted value returns.
@@ -72,29 +71,28 @@ impl Workload {
 
 /// The complete configuration of a run.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The path of the server program.
-    pub server: PathBuf,
+    pub(crate) server: PathBuf,
     /// The directory for histories, logs and data.
-    pub directory: PathBuf,
+    pub(crate) directory: PathBuf,
     /// The random seed.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The workloads to run.
-    pub workloads: Vec<Workload>,
+    pub(crate) workloads: Vec<Workload>,
     /// Additional faults, each injected once.
-    pub faults: Vec<Fault>,
+    pub(crate) faults: Vec<Fault>,
     /// How long one node stays down. The default is long enough for the node to be suspected, and
     /// exceeds the tombstones' grace period.
-    pub outage: Duration,
+    pub(crate) outage: Duration,
     /// Whether the nodes encrypt their data.
-    pub encrypted: bool,
+    pub(crate) encrypted: bool,
 }
 
 impl Plan {
     /// Creates a plan with every workload and no additional faults.
     #[must_use]
-    pub fn new(server: PathBuf, directory: PathBuf, seed: u64) -> Self {
+    pub(crate) fn new(server: PathBuf, directory: PathBuf, seed: u64) -> Self {
         let workloads = <Workload as clap::ValueEnum>::value_variants().to_vec();
         Self {
             server,
@@ -109,7 +107,7 @@ impl Plan {
 
     /// Returns whether the server supports Dynamo mode, which earlier releases do not.
     #[must_use]
-    pub fn is_supported(&self) -> bool {
+    pub(crate) fn is_supported(&self) -> bool {
         let help = std::process::Command::new(&self.server).args(["serve", "--help"]).output();
         help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--kv-timeout-ms"))
     }
@@ -154,7 +152,7 @@ impl Plan {
 /// # Errors
 ///
 /// If the run cannot be set up.
-pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
+pub(crate) async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
     progress("starting three nodes for Dynamo mode");
     let mut cluster = plan.start().await?;
     let history = plan.directory.join("history-strong.jsonl");

@@ -17,11 +17,10 @@
 //! The modules are declared in reading order.
 
 mod flight;
-pub mod generator;
-pub mod history;
-pub mod schedule;
+mod generator;
+mod history;
 
-pub mod recorder;
+mod recorder;
 
 pub mod binaries;
 pub mod cluster;
@@ -35,22 +34,22 @@ mod judge;
 mod validation;
 pub mod verdict;
 
-pub mod exec;
-pub mod kv;
+mod exec;
+mod kv;
 pub mod outcome;
 pub mod run;
-pub mod scenario;
-pub mod shrink;
+mod scenario;
+mod shrink;
 
-pub mod cross_check;
-pub mod models;
+mod cross_check;
+mod models;
 
-pub mod output;
-pub mod progress;
-pub mod report;
+mod output;
+mod progress;
+mod report;
 
-pub mod archive;
-pub mod summary;
+mod archive;
+mod summary;
 
 pub mod command;
 pub mod programs;

@@ -13,40 +13,34 @@ use crate::nemesis::{Fault, catalog};
 use crate::verdict::{EXPECTED, Row, Verdict, grouped};
 use crate::workload::Kind;
 
-/// The output of `model check --json`.
-#[derive(Debug, Deserialize)]
-struct CheckDocument {
-    models: Vec<CheckedModel>,
-}
-
 /// The result of checking one model.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct CheckedModel {
+pub(crate) struct CheckedModel {
     /// The model's name.
-    pub name: String,
+    pub(crate) name: String,
     /// The bounds within which the model was explored.
-    pub bounds: String,
+    pub(crate) bounds: String,
     /// The number of distinct states.
-    pub states: u64,
+    pub(crate) states: u64,
     /// The depth of the search.
-    pub depth: u64,
+    pub(crate) depth: u64,
     /// The duration of the check, in seconds.
-    pub seconds: f64,
+    pub(crate) seconds: f64,
     /// The verdict, such as `holds`, `violated` or `incomplete`. `refuted` means that the model
     /// found the violation that it exists to demonstrate.
-    pub verdict: String,
+    pub(crate) verdict: String,
     /// The property that is violated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub property: Option<String>,
+    pub(crate) property: Option<String>,
     /// The file with the counterexample.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub trace: Option<PathBuf>,
+    pub(crate) trace: Option<PathBuf>,
 }
 
 impl CheckedModel {
     /// Returns the model's row in the verdict table.
     #[must_use]
-    pub fn row(&self) -> Row {
+    pub(crate) fn row(&self) -> Row {
         let verdict = match self.verdict.as_str() {
             "holds" | "refuted" => Verdict::Holds,
             "violated" => Verdict::Violated,
@@ -76,26 +70,12 @@ impl CheckedModel {
     }
 }
 
-/// Checks every model at quick bounds.
-///
-/// # Errors
-///
-/// If the checker does not run, or prints invalid output.
-pub async fn check(model: &Path) -> Result<Vec<CheckedModel>> {
-    let text = output(model, &["check", "--bounds", "quick", "--json"]).await?;
-    let document: CheckDocument = parse(model, &text)?;
-    if document.models.is_empty() {
-        bail!("{} checked no model", model.display());
-    }
-    Ok(document.models)
-}
-
 /// Draws the counterexample in a trace file.
 ///
 /// # Errors
 ///
 /// If the checker cannot replay it.
-pub async fn draw(model: &Path, trace: &Path) -> Result<String> {
+pub(crate) async fn draw(model: &Path, trace: &Path) -> Result<String> {
     output(model, &["replay", &trace.to_string_lossy()]).await
 }
 
@@ -107,33 +87,33 @@ struct MutantsDocument {
 
 /// The result of checking one mutant.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct CheckedMutant {
+pub(crate) struct CheckedMutant {
     /// The mutant's name.
-    pub name: String,
+    pub(crate) name: String,
     /// `killed`, `survived` or `broken`.
-    pub verdict: String,
+    pub(crate) verdict: String,
     /// The property that was violated.
     #[serde(default)]
-    pub property: Option<String>,
+    pub(crate) property: Option<String>,
     /// The property that should be violated.
     #[serde(default)]
-    pub expected_property: Option<String>,
+    pub(crate) expected_property: Option<String>,
     /// The length of the counterexample.
     #[serde(default)]
-    pub depth: Option<u64>,
+    pub(crate) depth: Option<u64>,
     /// The counterexample as a sequence diagram.
     #[serde(default)]
-    pub diagram: Option<String>,
+    pub(crate) diagram: Option<String>,
     /// The duration of the check in seconds, including the build.
     #[serde(default)]
-    pub seconds: Option<f64>,
+    pub(crate) seconds: Option<f64>,
 }
 
 impl CheckedMutant {
     /// Returns the mutant's row in the verdict table. For a mutant, *violated* is the desired
     /// verdict.
     #[must_use]
-    pub fn row(&self) -> Row {
+    pub(crate) fn row(&self) -> Row {
         let part = format!("model of the mutant {}", self.name);
         let seconds = self.seconds.unwrap_or_default();
         let property = self.property.as_deref().unwrap_or("no property");
@@ -158,7 +138,7 @@ impl CheckedMutant {
 /// # Errors
 ///
 /// If the checker does not run, or prints invalid output.
-pub async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
+pub(crate) async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
     let text = output(model, &["mutants", "--json", name]).await?;
     let document: MutantsDocument = parse(model, &text)?;
     let mutant = document.mutants.into_iter().find(|mutant| mutant.name == name);
@@ -170,7 +150,7 @@ pub async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
 /// # Errors
 ///
 /// If it cannot be built.
-pub async fn build_mutant(model: &Path, name: &str) -> Result<PathBuf> {
+pub(crate) async fn build_mutant(model: &Path, name: &str) -> Result<PathBuf> {
     #[derive(Deserialize)]
     struct Document {
         server: PathBuf,
@@ -183,14 +163,14 @@ pub async fn build_mutant(model: &Path, name: &str) -> Result<PathBuf> {
 /// The parts of a mutant's TOML file that the harness uses.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct MutantFile {
+pub(crate) struct MutantFile {
     /// How to expose the mutant in a real cluster, if that is possible.
-    pub cluster: Option<InCluster>,
+    pub(crate) cluster: Option<InCluster>,
 }
 
 /// The workload and faults that expose a mutant in a real cluster.
 #[derive(Clone, Debug, Deserialize)]
-pub struct InCluster {
+pub(crate) struct InCluster {
     workload: String,
     faults: String,
     #[serde(default)]
@@ -200,7 +180,7 @@ pub struct InCluster {
 impl InCluster {
     /// Returns the scenario of the run.
     #[must_use]
-    pub fn scenario(&self) -> crate::scenario::Scenario {
+    pub(crate) fn scenario(&self) -> crate::scenario::Scenario {
         crate::scenario::Scenario { partitions: self.partitions, ..Default::default() }
     }
 
@@ -209,7 +189,7 @@ impl InCluster {
     /// # Errors
     ///
     /// If the workload or a fault does not exist.
-    pub fn parse(&self) -> Result<(Kind, Vec<Fault>)> {
+    pub(crate) fn parse(&self) -> Result<(Kind, Vec<Fault>)> {
         let kind = self.workload.parse().map_err(anyhow::Error::msg)?;
         Ok((kind, catalog::faults(&self.faults).map_err(anyhow::Error::msg)?))
     }
@@ -221,7 +201,7 @@ impl InCluster {
 /// # Errors
 ///
 /// If there is no such mutant. The message lists the mutants that exist.
-pub fn mutant_file(name: &str) -> Result<MutantFile> {
+pub(crate) fn mutant_file(name: &str) -> Result<MutantFile> {
     let directory = mutants_directory()?;
     let file = directory.join(format!("{name}.toml"));
     // Reject names that could be interpreted as paths.
@@ -293,8 +273,9 @@ mod tests {
              "verdict":"incomplete"},
             {"name":"textbook","bounds":"quick","states":7,"depth":3,"seconds":0.1,
              "verdict":"refuted","property":"LINEARIZABLE"}]}"#;
-        let document: CheckDocument = serde_json::from_str(text).unwrap();
-        let rows: Vec<Row> = document.models.iter().map(CheckedModel::row).collect();
+        let document: serde_json::Value = serde_json::from_str(text).unwrap();
+        let models = Vec::<CheckedModel>::deserialize(&document["models"]).unwrap();
+        let rows: Vec<Row> = models.iter().map(CheckedModel::row).collect();
         assert_eq!(
             rows[0],
             Row::new(

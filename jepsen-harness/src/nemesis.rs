@@ -7,47 +7,48 @@
 pub mod catalog;
 mod clock_and_disk;
 mod corruption;
-pub mod data_loss;
+pub(crate) mod data_loss;
 pub(crate) mod injection;
 mod lifecycle;
 mod packet_faults;
 mod partition;
 mod process;
-pub mod scaling;
+pub(crate) mod scaling;
+pub(crate) mod schedule;
 
 use anyhow::Result;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
+use crate::nemesis::schedule::PlannedFault;
 use crate::recorder::Histories;
-use crate::schedule::PlannedFault;
-pub use catalog::{Fault, Nemesis};
+pub(crate) use catalog::{Fault, Nemesis};
 pub(crate) use lifecycle::effect_of as link_effect;
 
 /// A record of one injected fault and its effect.
 #[derive(Clone, Debug, Serialize)]
 pub struct FaultReport {
     /// The kind, as on the command line.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The node that the fault affected, or `None` if it affected all nodes.
-    pub node: Option<usize>,
+    pub(crate) node: Option<usize>,
     /// When the fault began, in nanoseconds since the start of the run.
-    pub start_ns: u64,
+    pub(crate) start_ns: u64,
     /// When all parts of the fault had been injected. A killed node was dead by then.
     pub struck_ns: u64,
     /// When the fault was healed.
     pub end_ns: u64,
     /// When all nodes agreed on a leader again.
-    pub recovered_ns: u64,
+    pub(crate) recovered_ns: u64,
     /// The effect that was measured while the fault was in place.
-    pub effect: Effect,
+    pub(crate) effect: Effect,
 }
 
 impl FaultReport {
     /// Returns a readable title that consists of the fault's kind and its node.
     #[must_use]
-    pub fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         title(&self.kind, self.node)
     }
 }
@@ -59,7 +60,7 @@ fn title(kind: &str, node: Option<usize>) -> String {
 /// The effect that was measured while a fault was in place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Effect {
+pub(crate) enum Effect {
     /// The fault affected the cluster, as the text describes.
     Measured(String),
     /// The fault had no measurable effect. The text says what was observed.
@@ -91,7 +92,7 @@ impl Effect {
 /// # Errors
 ///
 /// If the cluster does not survive: a node does not come back, or no leader appears after a heal.
-pub async fn inject_faults(
+pub(crate) async fn inject_faults(
     cluster: &mut Cluster,
     histories: &Histories,
     plan: &[PlannedFault],

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use crate::archive::write_settings;
 use crate::history::Line;
 use crate::judge::{self, Property};
+use crate::nemesis::schedule::PlannedFault;
 use crate::nemesis::{Effect, Fault, FaultReport};
 use crate::recorder::Histories;
-use crate::schedule::PlannedFault;
 use crate::verdict::{Row, Verdict, overall};
 use crate::workload::Counts;
 
@@ -21,13 +21,13 @@ pub struct Outcome {
     /// The verdict of each part.
     pub rows: Vec<Row>,
     /// The lines of all histories, sorted by time.
-    pub lines: Vec<Line>,
+    pub(crate) lines: Vec<Line>,
     /// The report on each injected fault.
     pub faults: Vec<FaultReport>,
     /// The number of operations with each outcome.
     pub counts: Counts,
     /// The result of each workload.
-    pub workloads: Vec<CheckedWorkload>,
+    pub(crate) workloads: Vec<CheckedWorkload>,
 }
 
 impl Outcome {
@@ -49,7 +49,7 @@ impl Outcome {
 
     /// Returns the result of each workload as JSON.
     #[must_use]
-    pub fn documents(&self) -> Value {
+    pub(crate) fn documents(&self) -> Value {
         let one = |workload: &CheckedWorkload| {
             let CheckedWorkload { claim, counts, counterexample, anomalies, history } = workload;
             json!({
@@ -64,27 +64,27 @@ impl Outcome {
 
 /// What a run is to show about one workload.
 #[derive(Clone, Debug)]
-pub struct Claim {
+pub(crate) struct Claim {
     /// The workload's name.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     pub(crate) property: Property,
     /// The property's name in the verdict table.
-    pub promise: String,
+    pub(crate) promise: String,
 }
 
 /// The result of one workload.
 #[derive(Clone, Debug)]
-pub struct CheckedWorkload {
+pub(crate) struct CheckedWorkload {
     /// What was checked.
-    pub claim: Claim,
+    pub(crate) claim: Claim,
     /// The number of operations with each outcome.
-    pub counts: Counts,
+    pub(crate) counts: Counts,
     /// The invalid part of the history, if it has one.
-    pub counterexample: Option<String>,
+    pub(crate) counterexample: Option<String>,
     /// The names of the anomalies among transactions, whether the level allows them or not.
-    pub anomalies: BTreeSet<String>,
+    pub(crate) anomalies: BTreeSet<String>,
     /// The file with the history.
-    pub history: PathBuf,
+    pub(crate) history: PathBuf,
 }
 
 /// The histories that a run is recording, one for each workload.

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind, Write};
 /// # Errors
 ///
 /// If it cannot be written, unless the reader closed the pipe.
-pub fn print(text: &str) -> io::Result<()> {
+pub(crate) fn print(text: &str) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -19,6 +19,6 @@ pub fn print(text: &str) -> io::Result<()> {
 }
 
 /// Writes a line to standard error. A failure to write is ignored.
-pub fn tell(line: &str) {
+pub(crate) fn tell(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

@@ -7,37 +7,37 @@ use crate::output;
 
 /// Prints progress messages for a run.
 #[derive(Clone, Copy)]
-pub struct Progress {
+pub(crate) struct Progress {
     start: Instant,
 }
 
 impl Progress {
     /// Starts the clock.
     #[must_use]
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self { start: Instant::now() }
     }
 
     /// Prints one line, prefixed with the elapsed time.
-    pub fn say(&self, text: &str) {
+    pub(crate) fn say(&self, text: &str) {
         overwrite("");
         output::tell(&format!("[{:6.1} s] {text}", self.seconds()));
     }
 
     /// Shows a status line that the next output replaces. It appears only on a terminal.
-    pub fn status(&self, text: &str) {
+    pub(crate) fn status(&self, text: &str) {
         // Truncate the text, because a line that wraps cannot be overwritten.
         overwrite(&format!("[{:6.1} s] {text:.68}", self.seconds()));
     }
 
     /// Removes the status line.
-    pub fn clear(&self) {
+    pub(crate) fn clear() {
         overwrite("");
     }
 
     /// Returns the seconds since the start.
     #[must_use]
-    pub fn seconds(&self) -> f64 {
+    pub(crate) fn seconds(&self) -> f64 {
         self.start.elapsed().as_secs_f64()
     }
 }

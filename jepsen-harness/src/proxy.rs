@@ -29,14 +29,14 @@ use tokio::time::{Instant, sleep_until};
 use crate::generator::Random;
 pub use condition::Condition;
 use pipe::{Fates, Pipe};
-pub use shared_listener::Dialers;
+pub(crate) use shared_listener::Dialers;
 
 /// The maximum number of bytes queued in one direction of one connection. Beyond that, the sender
 /// has to wait.
 const UNDER_WAY_MAX: usize = 4 << 20;
 
 /// One directed link: a proxy that accepts connections from one node and forwards them to another.
-pub struct Link {
+pub(crate) struct Link {
     address: SocketAddr,
     state: Arc<State>,
     _accepting: Arc<Accepting>,
@@ -64,25 +64,25 @@ struct State {
 
 /// The traffic counters of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub(crate) struct Traffic {
     /// Connections closed by a cut.
-    pub dropped: u64,
+    pub(crate) dropped: u64,
     /// Connections refused while cut.
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// Bytes carried, in both directions.
-    pub carried: u64,
+    pub(crate) carried: u64,
     /// Bytes held back by a stall. They also count as carried once they are delivered.
-    pub held_back: u64,
+    pub(crate) held_back: u64,
     /// Frames that were delayed.
-    pub delayed: u64,
+    pub(crate) delayed: u64,
     /// Frames that never arrived.
-    pub lost: u64,
+    pub(crate) lost: u64,
     /// Messages that arrived twice.
-    pub doubled: u64,
+    pub(crate) doubled: u64,
     /// Messages that later ones overtook.
-    pub swapped: u64,
+    pub(crate) swapped: u64,
     /// Frames that were delayed by a bandwidth limit.
-    pub slowed: u64,
+    pub(crate) slowed: u64,
 }
 
 impl Traffic {
@@ -149,7 +149,7 @@ impl Link {
     /// # Errors
     ///
     /// If no port is available.
-    pub async fn open(target: SocketAddr) -> io::Result<Self> {
+    pub(crate) async fn open(target: SocketAddr) -> io::Result<Self> {
         Self::open_at(IpAddr::from([127, 0, 0, 1]), target).await
     }
 
@@ -163,12 +163,12 @@ impl Link {
 
     /// Returns the address on which the link accepts connections.
     #[must_use]
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Sets the link's condition, replacing all conditions that were imposed on it.
-    pub fn set(&self, condition: Condition) {
+    pub(crate) fn set(&self, condition: Condition) {
         self.state.change(|imposed| {
             imposed.clear();
             imposed.insert(0, condition);
@@ -177,7 +177,7 @@ impl Link {
 
     /// Returns the link's traffic counters.
     #[must_use]
-    pub fn traffic(&self) -> Traffic {
+    pub(crate) fn traffic(&self) -> Traffic {
         *self.state.counters.lock()
     }
 }
@@ -333,7 +333,7 @@ impl Links {
     /// # Errors
     ///
     /// If no port is available.
-    pub async fn open(peers: &[SocketAddr]) -> io::Result<Self> {
+    pub(crate) async fn open(peers: &[SocketAddr]) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for from in 0..peers.len() {
             for (to, target) in peers.iter().enumerate().filter(|(to, _)| *to != from) {
@@ -349,7 +349,7 @@ impl Links {
     /// # Errors
     ///
     /// If no port is available.
-    pub async fn open_shared(peers: &[SocketAddr], dialers: &Dialers) -> io::Result<Self> {
+    pub(crate) async fn open_shared(peers: &[SocketAddr], dialers: &Dialers) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for (to, target) in peers.iter().enumerate() {
             let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
@@ -376,7 +376,7 @@ impl Links {
     /// # Errors
     ///
     /// If no port is available.
-    pub async fn outside(targets: &[SocketAddr]) -> io::Result<Self> {
+    pub(crate) async fn outside(targets: &[SocketAddr]) -> io::Result<Self> {
         let mut links = BTreeMap::new();
         for (to, target) in targets.iter().enumerate() {
             links.insert((to, to), Link::open(*target).await?);
@@ -394,7 +394,7 @@ impl Links {
     /// Returns the link that `from` dials to reach `to`. Among the links between nodes, there is
     /// none from a node to itself.
     #[must_use]
-    pub fn get(&self, from: usize, to: usize) -> Option<&Link> {
+    pub(crate) fn get(&self, from: usize, to: usize) -> Option<&Link> {
         self.links.get(&(from, to))
     }
 
@@ -416,7 +416,7 @@ impl Links {
 
     /// Returns the traffic on a condition's links since it was imposed.
     #[must_use]
-    pub fn since(&self, imposed: &Imposed) -> Traffic {
+    pub(crate) fn since(&self, imposed: &Imposed) -> Traffic {
         let mut sum = Traffic::default();
         for ((from, to), before) in &imposed.before {
             let Some(link) = self.get(*from, *to) else { continue };
@@ -426,7 +426,7 @@ impl Links {
     }
 
     /// Removes one condition, and leaves any others in place.
-    pub fn lift(&self, imposed: &Imposed) {
+    pub(crate) fn lift(&self, imposed: &Imposed) {
         for ((from, to), _) in &imposed.before {
             let Some(link) = self.get(*from, *to) else { continue };
             link.state.change(|conditions| {
@@ -436,7 +436,7 @@ impl Links {
     }
 
     /// Heals every link.
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         for link in self.links.values() {
             link.set(Condition::WHOLE);
         }
@@ -444,29 +444,4 @@ impl Links {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    /// The request starts like a frame, and ends with a half-close. The server replies and closes.
-    #[tokio::test]
-    async fn an_opaque_link_delivers_everything_that_was_sent_before_a_close() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let links = Links::outside(&[listener.local_addr().unwrap()]).await.unwrap().opaque();
-        let late = Condition { delay: Duration::from_millis(20), ..Condition::WHOLE };
-        for condition in [Condition::WHOLE, late] {
-            links.impose(condition, |_, _| true);
-            let mut client = TcpStream::connect(links.get(0, 0).unwrap().address()).await.unwrap();
-            client.write_all(b"RLOCK").await.unwrap();
-            client.shutdown().await.unwrap();
-            let (mut request, mut reply) = (String::new(), String::new());
-            let (mut server, _) = listener.accept().await.unwrap();
-            server.read_to_string(&mut request).await.unwrap();
-            server.write_all(b"locked").await.unwrap();
-            drop(server);
-            client.read_to_string(&mut reply).await.unwrap();
-            assert_eq!([request, reply], ["RLOCK", "locked"], "{condition:?}");
-        }
-    }
-}
+mod tests;

@@ -15,9 +15,12 @@ use crate::generator::Operation;
 use crate::history::{FaultLine, FaultTag, Fields, Line, OperationLine, Phase, Process, Stage};
 use serde_json::Value;
 
+/// The reason recorded for a read that the server answered, but whose result the checker cannot use.
+pub(crate) const DISCARDED_READ: &str = "read over a new connection";
+
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Completion {
+pub(crate) enum Completion {
     /// The operation completed, or its condition did not hold. Contains the fields of the response.
     Done(Fields),
     /// The operation certainly had no effect.
@@ -29,26 +32,26 @@ pub enum Completion {
 impl Completion {
     /// Creates the completion of an operation that returns nothing.
     #[must_use]
-    pub fn done() -> Self {
+    pub(crate) fn done() -> Self {
         Self::Done(Fields::new())
     }
 
     /// Creates the completion of a read that returned `value`.
-    pub fn read(value: impl Into<Value>) -> Self {
+    pub(crate) fn read(value: impl Into<Value>) -> Self {
         Self::Done(Fields::from_iter([("value".to_owned(), value.into())]))
     }
 
     /// Creates the completion of an operation whose condition did not hold. `old` is the value that
     /// was found, or `None` if there was none.
     #[must_use]
-    pub fn condition_failed(old: Option<i64>) -> Self {
+    pub(crate) fn condition_failed(old: Option<i64>) -> Self {
         let fields = [("failed".to_owned(), true.into()), ("old".to_owned(), old.into())];
         Self::Done(Fields::from_iter(fields))
     }
 }
 
 /// Records one history to a file as it happens.
-pub struct Recorder {
+pub(crate) struct Recorder {
     start: Instant,
     written: Mutex<Written>,
 }
@@ -66,7 +69,7 @@ impl Recorder {
     /// # Errors
     ///
     /// If the file cannot be created.
-    pub fn create(path: &Path) -> io::Result<Self> {
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Self::create_at(path, Instant::now())
     }
 
@@ -75,7 +78,7 @@ impl Recorder {
     /// # Errors
     ///
     /// If the file cannot be created.
-    pub fn create_at(path: &Path, start: Instant) -> io::Result<Self> {
+    pub(crate) fn create_at(path: &Path, start: Instant) -> io::Result<Self> {
         let file = BufWriter::new(File::create(path)?);
         let written = Written { file, lines: Vec::new(), error: None };
         Ok(Self { start, written: Mutex::new(written) })
@@ -83,12 +86,12 @@ impl Recorder {
 
     /// Returns the nanoseconds since the start of the run. A `u64` is enough for 500 years.
     #[must_use]
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// Records that an operation is about to be sent to `node`.
-    pub fn invoke(&self, process: Process, node: usize, operation: &Operation) {
+    pub(crate) fn invoke(&self, process: Process, node: usize, operation: &Operation) {
         self.operation(process, node, operation, |line| {
             // An invocation has only the operation's arguments, such as the value to write. A
             // read's result is not known yet.
@@ -97,7 +100,13 @@ impl Recorder {
     }
 
     /// Records the completion of an operation.
-    pub fn complete(&self, process: Process, node: usize, operation: &Operation, end: &Completion) {
+    pub(crate) fn complete(
+        &self,
+        process: Process,
+        node: usize,
+        operation: &Operation,
+        end: &Completion,
+    ) {
         self.operation(process, node, operation, |line| match end {
             Completion::Done(fields) => {
                 line.stage = Stage::Ok;
@@ -115,7 +124,7 @@ impl Recorder {
     }
 
     /// Records that a fault begins or ends now.
-    pub fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
+    pub(crate) fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
         let mut written = self.lock();
         let time = self.now();
         let line = FaultLine { tag: FaultTag::Fault, kind: kind.to_owned(), node, phase, time };
@@ -127,7 +136,7 @@ impl Recorder {
     /// # Errors
     ///
     /// Returns the first write error, because an incomplete history must not be checked.
-    pub fn finish(&self) -> io::Result<Vec<Line>> {
+    pub(crate) fn finish(&self) -> io::Result<Vec<Line>> {
         let mut written = self.lock();
         if let Some(error) = written.error.take() {
             return Err(error);
@@ -179,7 +188,7 @@ impl Written {
 
 /// The histories of all workloads of a run. They share one clock, and every fault is recorded in
 /// each of them.
-pub struct Histories {
+pub(crate) struct Histories {
     start: Instant,
     recorders: Vec<Arc<Recorder>>,
 }
@@ -190,7 +199,7 @@ impl Histories {
     /// # Errors
     ///
     /// If a file cannot be created.
-    pub fn create(paths: &[PathBuf]) -> io::Result<Self> {
+    pub(crate) fn create(paths: &[PathBuf]) -> io::Result<Self> {
         let start = Instant::now();
         let create = |path: &PathBuf| Recorder::create_at(path, start).map(Arc::new);
         Ok(Self { start, recorders: paths.iter().map(create).collect::<Result<_, _>>()? })
@@ -202,18 +211,18 @@ impl Histories {
     ///
     /// If there is no such workload.
     #[must_use]
-    pub fn of(&self, place: usize) -> Arc<Recorder> {
+    pub(crate) fn of(&self, place: usize) -> Arc<Recorder> {
         Arc::clone(&self.recorders[place])
     }
 
     /// Returns the nanoseconds since the start of the run.
     #[must_use]
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     /// Records in every history that a fault begins or ends now.
-    pub fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
+    pub(crate) fn fault(&self, kind: &str, node: Option<usize>, phase: Phase) {
         for recorder in &self.recorders {
             recorder.fault(kind, node, phase);
         }

@@ -1,7 +1,7 @@
 //! The report of a run: one self-contained HTML file that starts with the verdict.
 
-pub mod availability;
-pub mod statistics;
+pub(crate) mod availability;
+pub(crate) mod statistics;
 
 mod chart;
 
@@ -22,19 +22,19 @@ use statistics::{
 };
 
 /// What a report shows.
-pub struct Report<'a> {
+pub(crate) struct Report<'a> {
     /// The headline.
-    pub title: &'a str,
+    pub(crate) title: &'a str,
     /// The command that repeats the run.
-    pub command: &'a str,
+    pub(crate) command: &'a str,
     /// The run's random seed.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// The verdict of each part.
-    pub rows: &'a [Row],
+    pub(crate) rows: &'a [Row],
     /// The diagrams of violations, each with a headline.
-    pub diagrams: &'a [(String, String)],
+    pub(crate) diagrams: &'a [(String, String)],
     /// The cluster run, if there was one.
-    pub outcome: Option<&'a Outcome>,
+    pub(crate) outcome: Option<&'a Outcome>,
 }
 
 /// Writes a report.
@@ -42,13 +42,13 @@ pub struct Report<'a> {
 /// # Errors
 ///
 /// If the file cannot be written.
-pub fn write(path: &Path, report: &Report<'_>) -> io::Result<()> {
+pub(crate) fn write(path: &Path, report: &Report<'_>) -> io::Result<()> {
     fs::write(path, page(report).into_string())
 }
 
 /// Renders the whole page.
 #[must_use]
-pub fn page(report: &Report<'_>) -> Markup {
+pub(crate) fn page(report: &Report<'_>) -> Markup {
     let verdict = overall(report.rows);
     html! {
         (DOCTYPE)

@@ -14,13 +14,13 @@ use crate::cluster::{
 };
 use crate::flight;
 use crate::generator::Random;
+use crate::nemesis::schedule::{self, PlannedFault};
 use crate::nemesis::{Fault, FaultReport, inject_faults};
 use crate::outcome::{Claim, Outcome, Recording, faults_row};
 use crate::recorder::Histories;
 use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
 use crate::scenario::partitions::{Goal, Growth};
-use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::lists::Lists;
 use crate::workload::tokens::Tokens;
@@ -77,7 +77,7 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
 /// # Errors
 ///
 /// The same errors as [`run`].
-pub async fn run_scenario(
+pub(crate) async fn run_scenario(
     plan: &Plan,
     scenario: &Scenario,
     progress: &dyn Fn(&str),

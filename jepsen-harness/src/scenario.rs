@@ -12,20 +12,19 @@ use crate::cluster::{NODES, NODES_WITH_PARTITIONS};
 /// Additional settings for a [`crate::run::Plan`]. The default adds nothing, and gives one group
 /// with default settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Scenario {
+pub(crate) struct Scenario {
     /// Each node runs several groups, and each table is larger than the node's memory budget.
-    pub large_tables: bool,
+    pub(crate) large_tables: bool,
     /// If nonzero, the cluster has five nodes in three zones and two routers, and each table grows
     /// to this many partitions during the load.
-    pub partitions: usize,
+    pub(crate) partitions: usize,
     /// The size at which partitions split. If it is set, the tables grow before the load instead of
     /// during it.
-    pub partition_bytes: Option<u64>,
+    pub(crate) partition_bytes: Option<u64>,
     /// The nodes write full flight recordings, which are joined and validated after the run.
-    pub validates: bool,
+    pub(crate) validates: bool,
     /// The nodes encrypt their data, and their files are searched for the clients' keys after the run.
-    pub encrypted: bool,
+    pub(crate) encrypted: bool,
 }
 
 impl Scenario {
@@ -47,7 +46,7 @@ impl Scenario {
     /// Returns whether a server supports the settings that the scenario needs, which an earlier
     /// release may not.
     #[must_use]
-    pub fn is_supported_by(&self, server: &Path) -> bool {
+    pub(crate) fn is_supported_by(&self, server: &Path) -> bool {
         let help = Command::new(server).args(["serve", "--help"]).stdin(Stdio::null()).output();
         let help = help.map(|it| String::from_utf8_lossy(&it.stdout).into_owned());
         let knows = |flag| help.as_ref().is_ok_and(|help| help.contains(flag));

@@ -3,24 +3,23 @@
 //! A seed does not determine the timing, so a smaller run may pass by luck. Each candidate
 //! therefore gets several attempts, and one failure is enough to accept it.
 
-use crate::schedule::seconds_min;
+use crate::nemesis::schedule::seconds_min;
 
 /// The settings of a run that the search varies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// The names of the workloads.
-    pub workloads: Vec<String>,
+    pub(crate) workloads: Vec<String>,
     /// The faults as on the command line, such as `kill+delay`.
-    pub faults: Vec<String>,
+    pub(crate) faults: Vec<String>,
     /// The duration of the load.
-    pub seconds: u64,
+    pub(crate) seconds: u64,
 }
 
 impl Candidate {
     /// Creates a candidate with these settings.
     #[must_use]
-    pub fn new(workloads: Vec<String>, faults: Vec<String>, seconds: u64) -> Self {
+    pub(crate) fn new(workloads: Vec<String>, faults: Vec<String>, seconds: u64) -> Self {
         Self { workloads, faults, seconds }
     }
 
@@ -70,14 +69,13 @@ fn subsets(items: &[String]) -> Vec<Vec<String>> {
 
 /// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Shrunk {
+pub(crate) struct Shrunk {
     /// The smallest run that failed.
-    pub smallest: Candidate,
+    pub(crate) smallest: Candidate,
     /// How many runs the search made.
-    pub runs: u64,
+    pub(crate) runs: u64,
     /// Whether every smaller candidate was tried before the limit on runs was reached.
-    pub is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// Looks for a smaller run that still `fails`. Makes up to `attempts` runs for each candidate, and
@@ -87,7 +85,7 @@ pub struct Shrunk {
 /// # Errors
 ///
 /// Returns the first error from `fails`.
-pub async fn shrink<E>(
+pub(crate) async fn shrink<E>(
     original: Candidate,
     attempts: u64,
     runs_max: u64,

@@ -17,38 +17,39 @@ const NEXT_WRITE_MS_AIM: u64 = 1_000;
 
 /// The totals of several runs.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     /// The number of runs.
-    pub runs: u64,
+    pub(crate) runs: u64,
     /// The number of operations with each outcome.
-    pub operations: Counts,
+    pub(crate) operations: Counts,
     /// The number of 5-second windows in which at least 99 % of the operations that ended were
     /// acknowledged.
-    pub windows_99: u64,
+    pub(crate) windows_99: u64,
     /// The total number of 5-second windows.
-    pub windows: u64,
+    pub(crate) windows: u64,
     /// The recovery times for each kind of fault.
-    pub faults: BTreeMap<String, Healing>,
+    pub(crate) faults: BTreeMap<String, Healing>,
 }
 
 /// The recovery times of one kind of fault, in milliseconds, with one entry for each injection.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Healing {
+#[expect(clippy::struct_field_names, reason = "these are the names in the JSON document")]
+pub(crate) struct Healing {
     /// The time from the heal until all nodes followed one leader.
-    pub leader_ms: Vec<u64>,
+    pub(crate) leader_ms: Vec<u64>,
     /// The time from the heal until a write that began after it was acknowledged.
-    pub writes_ms: Vec<u64>,
+    pub(crate) writes_ms: Vec<u64>,
     /// The longest interval without an acknowledged operation, between the injection and the
     /// recovery.
-    pub silence_ms: Vec<u64>,
+    pub(crate) silence_ms: Vec<u64>,
     /// The time from the start of the fault until a write that began after the injection was
     /// acknowledged, or `None` if none ever was.
-    pub next_write_ms: Vec<Option<u64>>,
+    pub(crate) next_write_ms: Vec<Option<u64>>,
 }
 
 impl Summary {
     /// Adds a run.
-    pub fn add(&mut self, outcome: &Outcome) {
+    pub(crate) fn add(&mut self, outcome: &Outcome) {
         self.runs += 1;
         self.operations = self.operations + outcome.counts;
         for window in windows(&outcome.lines) {
@@ -68,7 +69,7 @@ impl Summary {
 
     /// Formats the summary as text for a terminal.
     #[must_use]
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let Counts { acknowledged, failed, unknown } = self.operations;
         let all = float((acknowledged + failed + unknown).max(1));
         let share = |part: u64| 100.0 * float(part) / all;

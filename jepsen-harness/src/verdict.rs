@@ -21,7 +21,7 @@ pub enum Verdict {
 impl Verdict {
     /// Returns the exit code for this verdict.
     #[must_use]
-    pub fn exit_code(self) -> u8 {
+    pub(crate) fn exit_code(self) -> u8 {
         match self {
             Self::Holds => 0,
             Self::Violated => 1,
@@ -31,7 +31,7 @@ impl Verdict {
 
     /// Returns the verdict's name in tables and JSON documents.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Holds => "holds",
             Self::Void => "void",
@@ -62,14 +62,18 @@ pub struct Row {
 
 impl Row {
     /// Creates a row of a verdict table.
-    pub fn new(part: impl Into<String>, verdict: Verdict, detail: impl Into<String>) -> Self {
+    pub(crate) fn new(
+        part: impl Into<String>,
+        verdict: Verdict,
+        detail: impl Into<String>,
+    ) -> Self {
         Self { part: part.into(), verdict, detail: detail.into() }
     }
 
     /// Returns the verdict as it is shown to people. A model that fails as expected passes the run,
     /// but its property does not hold, so it is labeled "expected" rather than "holds".
     #[must_use]
-    pub fn label(&self) -> &'static str {
+    pub(crate) fn label(&self) -> &'static str {
         let is_expected = self.verdict == Verdict::Holds && self.detail.starts_with(EXPECTED);
         if is_expected { "expected" } else { self.verdict.word() }
     }
@@ -77,7 +81,7 @@ impl Row {
 
 /// Returns the worst verdict among the rows, or `Void` if there are none.
 #[must_use]
-pub fn overall(rows: &[Row]) -> Verdict {
+pub(crate) fn overall(rows: &[Row]) -> Verdict {
     rows.iter().map(|row| row.verdict).max().unwrap_or(Verdict::Void)
 }
 
@@ -97,7 +101,7 @@ pub fn table(rows: &[Row]) -> String {
 /// Formats the rows as a JUnit document. A void row becomes an error, because a skipped test would
 /// count as a pass.
 #[must_use]
-pub fn junit(name: &str, rows: &[Row]) -> String {
+pub(crate) fn junit(name: &str, rows: &[Row]) -> String {
     let case = |row: &Row| {
         let mut case = TestCase::new(&row.part, TestCaseStatus::success());
         match row.verdict {
@@ -120,7 +124,7 @@ pub fn junit(name: &str, rows: &[Row]) -> String {
 
 /// Formats a number with commas as thousands separators.
 #[must_use]
-pub fn grouped(number: u64) -> String {
+pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (position, digit) in digits.chars().enumerate() {

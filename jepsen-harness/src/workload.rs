@@ -7,9 +7,9 @@
 mod changes;
 mod dynamo;
 mod etcd;
-pub mod kind;
+pub(crate) mod kind;
 pub(crate) mod lists;
-pub mod script;
+pub(crate) mod script;
 pub(crate) mod tokens;
 
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ pub enum Target {
 impl Target {
     /// Returns whether this API supports a workload.
     #[must_use]
-    pub fn supports(self, kind: Kind) -> bool {
+    pub(crate) fn supports(self, kind: Kind) -> bool {
         match self {
             Self::Dynamo => true,
             Self::Etcd(_) => matches!(kind, Kind::Item | Kind::Register | Kind::HotKey),
@@ -80,7 +80,7 @@ impl Target {
     /// # Errors
     ///
     /// If they cannot be created within ten seconds.
-    pub async fn prepare(self, kind: Kind, api: SocketAddr, prefix: &str) -> Result<()> {
+    pub(crate) async fn prepare(self, kind: Kind, api: SocketAddr, prefix: &str) -> Result<()> {
         match self {
             Self::Dynamo => dynamo::prepare(kind, api, prefix).await,
             Self::Etcd(_) => Ok(()),
@@ -108,18 +108,18 @@ pub struct Load {
 
 /// The workload to run, with its target API and its size.
 #[derive(Clone, Debug)]
-pub struct Job {
+pub(crate) struct Job {
     /// The workload.
-    pub kind: Kind,
+    pub(crate) kind: Kind,
     /// The API that the clients use.
-    pub target: Target,
+    pub(crate) target: Target,
     /// How many objects the workload uses.
-    pub size: Size,
+    pub(crate) size: Size,
     /// The workload's first process id.
-    pub process_first: u64,
+    pub(crate) process_first: u64,
     /// The prefix of every name on the server, which keeps this run apart from the data of earlier
     /// runs.
-    pub prefix: String,
+    pub(crate) prefix: String,
 }
 
 /// The number of operations with each outcome.
@@ -128,9 +128,9 @@ pub struct Counts {
     /// The operations that got a response, including those whose condition failed.
     pub acknowledged: u64,
     /// The operations that certainly had no effect.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// The operations with an unknown outcome.
-    pub unknown: u64,
+    pub(crate) unknown: u64,
 }
 
 impl std::ops::Add for Counts {
@@ -146,7 +146,7 @@ impl std::ops::Add for Counts {
 }
 
 /// A running workload: its clients and their shared state.
-pub struct Workload {
+pub(crate) struct Workload {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
@@ -172,7 +172,7 @@ struct Shared {
 impl Workload {
     /// Starts the clients, spread evenly over the nodes at `apis`.
     #[must_use]
-    pub fn start(
+    pub(crate) fn start(
         job: Job,
         load: &Load,
         apis: &[SocketAddr],
@@ -212,13 +212,13 @@ impl Workload {
 
     /// Returns the number of operations with each outcome so far.
     #[must_use]
-    pub fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         self.shared.counts()
     }
 
     /// Returns whether any write was acknowledged. Without a write, the reads prove nothing.
     #[must_use]
-    pub fn wrote(&self) -> bool {
+    pub(crate) fn wrote(&self) -> bool {
         self.shared.wrote.load(Ordering::Relaxed)
     }
 
@@ -227,7 +227,7 @@ impl Workload {
     /// # Errors
     ///
     /// If a client panicked.
-    pub async fn stop(&mut self) -> Result<()> {
+    pub(crate) async fn stop(&mut self) -> Result<()> {
         self.stop.send_replace(true);
         while let Some(ended) = self.clients.join_next().await {
             ended?;
@@ -237,7 +237,7 @@ impl Workload {
 
     /// Returns the kind of workload.
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         self.shared.kind
     }
 
@@ -246,7 +246,7 @@ impl Workload {
     /// # Errors
     ///
     /// If an object cannot be read although the cluster is healed, or an index does not catch up.
-    pub async fn read_all(&mut self, apis: &[SocketAddr]) -> Result<usize> {
+    pub(crate) async fn read_all(&mut self, apis: &[SocketAddr]) -> Result<usize> {
         let kind = self.shared.kind;
         let last = self.shared.script().last();
         let count = last.len();
@@ -320,14 +320,14 @@ impl Workload {
 
     /// Returns the violations that the script detected by itself, without the history checker.
     #[must_use]
-    pub fn complaints(&self) -> Vec<String> {
+    pub(crate) fn complaints(&self) -> Vec<String> {
         self.shared.script().complaints()
     }
 
     /// Returns the responses that no correct node would give, such as a claim that the table does
     /// not exist.
     #[must_use]
-    pub fn surprises(&self) -> Vec<String> {
+    pub(crate) fn surprises(&self) -> Vec<String> {
         self.shared.surprises.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -482,7 +482,7 @@ impl Connection {
             // The client reconnected silently, so the response may come from a restarted node.
             // Discard the read.
             Completion::Done(_) if replaced && !operation.writes() => {
-                Completion::NoEffect(crate::report::availability::DISCARDED_READ.into())
+                Completion::NoEffect(crate::recorder::DISCARDED_READ.into())
             }
             other @ (Completion::Done(_) | Completion::NoEffect(_) | Completion::Unknown(_)) => {
                 other

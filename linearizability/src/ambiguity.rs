@@ -19,12 +19,12 @@ use crate::token::Token;
 pub struct Ambiguity {
     /// The number of operations of known outcome that observed a value, whether or not they are
     /// plain reads.
-    pub reads: usize,
+    pub(crate) reads: usize,
     /// The number of reads that saw a value which several writes had begun to write by the time the
     /// read returned.
-    pub ambiguous: usize,
+    pub(crate) ambiguous: usize,
     /// The number of ambiguous reads that could have seen a write of unknown outcome.
-    pub unknown: usize,
+    pub(crate) unknown: usize,
 }
 
 impl Ambiguity {

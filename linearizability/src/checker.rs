@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::clusters;
 use crate::history::Operation;
 use crate::meter::Meter;
 use crate::model::{Access, Model};
 use crate::progress::Progress;
-use crate::register::{clusters, quick};
+use crate::register::quick;
 use crate::search::{Limits, Outcome, Rules, Shortage, search, tiny};
 use crate::sort;
 use crate::zone::{Finding, Zones};
@@ -276,8 +277,7 @@ pub fn decide<M: Model>(
 }
 
 /// Like [`check`], without its shortcuts for small histories and for distinct values.
-#[must_use]
-pub fn check_by_search<M: Model>(
+pub(crate) fn check_by_search<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
     budget: &Budget,
@@ -291,8 +291,7 @@ pub fn check_by_search<M: Model>(
 /// Returns that operation's position and the states that were possible just before its return, as
 /// the model's own states. Returns `None` if `part` is legal, or if `steps` model steps are not
 /// enough.
-#[must_use]
-pub fn states_before_failure<M: Model>(
+pub(crate) fn states_before_failure<M: Model>(
     part: &[Operation<M::Action>],
     model: &M,
     steps: u64,
@@ -569,10 +568,11 @@ fn positions<M: Model>(history: &[Operation<M::Action>], model: &M, key: &M::Key
 }
 
 /// Decides using only the quick search for short histories of one register, and returns `None` if
-/// that search gives up. Public so that tests can call the quick search directly. [`check`] uses it
-/// automatically where it applies.
-#[must_use]
-pub fn check_quickly<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Verdict<M>> {
+/// that search gives up.
+pub(crate) fn check_quickly<M: Model>(
+    history: &[Operation<M::Action>],
+    model: &M,
+) -> Option<Verdict<M>> {
     if history.len() > quick::OPERATIONS_MAX {
         return None;
     }
@@ -587,10 +587,12 @@ pub fn check_quickly<M: Model>(history: &[Operation<M::Action>], model: &M) -> O
 }
 
 /// Decides using only the zone check, and returns `None` if that check does not apply to the whole
-/// history. Public so that tests can call the zone check directly. [`check`] uses it automatically
-/// where it applies.
-#[must_use]
-pub fn check_by_zones<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Verdict<M>> {
+/// history.
+#[cfg(test)]
+pub(crate) fn check_by_zones<M: Model>(
+    history: &[Operation<M::Action>],
+    model: &M,
+) -> Option<Verdict<M>> {
     let meter = Meter::new(None);
     let mut zones = Zones::decide(history, model, true, &mut meter.share())?;
     if let Some(key) = zones.illegal() {

@@ -7,9 +7,8 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::checker::{Budget, Verdict, check, states_before_failure};
-use crate::explain::ModelFormatter;
 use crate::history::Operation;
-use crate::model::{Access, Model, Nature};
+use crate::model::{Access, Model, ModelFormatter, Nature};
 use crate::numbering::Numbering;
 
 /// An operation whose action is represented by a position in the history. Its interval may have
@@ -49,11 +48,6 @@ pub(crate) fn part(model: &dyn ErasedModel, positions: &[usize], cut: u64) -> Ve
         Operation { returned: operation.returned.filter(|returned| *returned <= cut), ..operation }
     };
     positions.iter().map(at_cut).collect()
-}
-
-/// The first `count` operations.
-pub(crate) fn all(model: &dyn ErasedModel, count: usize) -> Vec<ErasedOperation> {
-    (0..count).map(|at| model.operation(at)).collect()
 }
 
 /// The [`ModelFormatter`] of an [`ErasedModel`].

@@ -4,16 +4,13 @@
 use std::fmt::Write as _;
 
 use crate::checker::Budget;
-use crate::erased::{
-    self, Checked, ErasedFormatter, ErasedModel, ErasedOperation, Formatted, Typed,
-};
+use crate::erased::{self, Checked, ErasedFormatter, ErasedModel, ErasedOperation};
 use crate::format::{Fault, Vocabulary};
 use crate::history::Operation;
-use crate::model::Model;
+use crate::model::{Model, ModelFormatter};
 use crate::models::cell::{Cell, CellAction, CellCall, CellValue, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
-use crate::report::{Explanation, Finding};
-use crate::shrink::Counterexample;
+use crate::report::{Counterexample, Explanation, Finding};
 use crate::token::Names;
 
 mod because;
@@ -23,38 +20,8 @@ mod prose;
 mod states;
 
 pub(crate) use lanes::draw;
-pub use objects::ObjectFormatter;
+pub use objects::{ObjectFormatter, UnorderedQueueFormatter};
 use prose::{Prose, Whole};
-
-/// Formats a model's operations, states and keys for explanations.
-pub trait ModelFormatter<M: Model> {
-    /// Formats an operation, for example as `put 7` or `get -> 7`.
-    fn action(&self, operation: &Operation<M::Action>) -> String;
-    /// Formats a state, for example as `7` or `absent`.
-    fn state(&self, state: &M::State) -> String;
-    /// Formats a key, for example as `k1`.
-    fn key(&self, key: &M::Key) -> String;
-    /// Returns whether `reader` saw the value that `writer` wrote. The default is false, which
-    /// suits models in which an observed value is the result of many writes.
-    fn is_source(&self, _reader: &M::Action, _writer: &M::Action) -> bool {
-        false
-    }
-    /// Returns the only value that a register must hold for the action to be legal, if there is
-    /// such a value.
-    fn needed(&self, _action: &M::Action) -> Option<String> {
-        None
-    }
-    /// Returns the value with which the action overwrites a register's previous value, if it does
-    /// so.
-    fn written(&self, _action: &M::Action) -> Option<String> {
-        None
-    }
-    /// Returns whether an explanation may list the possible states. Should be false if one state of
-    /// the model represents several states of the real object.
-    fn lists_states(&self) -> bool {
-        true
-    }
-}
 
 /// Formats cells.
 #[derive(Clone, Copy, Debug)]
@@ -183,28 +150,11 @@ const STEPS_FOR_FAILURE: u64 = 1 << 18;
 /// The maximum number of characters that the picture shows of an operation's label.
 const LABEL_WIDTH: usize = 72;
 
-/// Explains why `part` is illegal. All operations of `part` must have the same key. Returns `None`
-/// if `part` is legal, or if the budget is too small to decide. Statements about possible values
-/// hold only for `part`, and the text says so.
-#[must_use]
-pub fn explain<M: Model>(
-    part: &[Operation<M::Action>],
-    faults: &[Fault],
-    model: &M,
-    formatter: &impl ModelFormatter<M>,
-    budget: &Budget,
-) -> Option<Explanation> {
-    let typed = Typed::new(part, model);
-    let (part, formatter) =
-        (erased::all(&typed, part.len()), Formatted { typed: &typed, formatter });
-    Some(explain_in(None, &part, faults, (&typed, &formatter), budget)?.0)
-}
-
-/// Like [`explain`], but also returns the position in `part` of the failing operation. If
-/// `partition`, the positions of all operations on the key, is given, the explanation describes the
-/// whole history.
-pub(crate) fn explain_in(
-    partition: Option<&[usize]>,
+/// Explains why `part` is illegal, and returns the position in `part` of the failing operation.
+/// `partition` holds the positions of all operations on the key of `part`. Returns `None` if `part` is
+/// legal, or if the budget is too small to decide.
+pub(crate) fn explain(
+    partition: &[usize],
     part: &[ErasedOperation],
     faults: &[Fault],
     (model, formatter): (&dyn ErasedModel, &dyn ErasedFormatter),
@@ -214,10 +164,10 @@ pub(crate) fn explain_in(
     // Search again without narrowing, because narrowing can assign a return time to an operation of
     // unknown outcome.
     let position = model.first_failure(part, STEPS_FOR_FAILURE).unwrap_or(illegal);
-    let whole = partition.map(|partition| Whole {
+    let whole = Whole {
         operations: erased::part(model, partition, u64::MAX),
         failing: model.operation(part[position].action),
-    });
+    };
     let prose = Prose { part, failing: &part[position], whole, model, formatter };
     let (key, failing) = (formatter.key(part[illegal].action), prose.name(prose.failing));
     let summary = match part.len() {
@@ -231,7 +181,10 @@ pub(crate) fn explain_in(
 
 /// Lists the operations of a counterexample, one per line.
 #[must_use]
-pub fn list<M: Model>(part: &[Operation<M::Action>], formatter: &impl ModelFormatter<M>) -> String {
+pub(crate) fn list<M: Model>(
+    part: &[Operation<M::Action>],
+    formatter: &impl ModelFormatter<M>,
+) -> String {
     let mut text = String::new();
     for operation in part {
         add_line(&mut text, &operation.with_action(formatter.action(operation)));

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::checker::{Budget, Verdict, check};
 use crate::erased::{self, Formatted, Typed};
-use crate::explain::{ModelFormatter, explain_in, list};
+use crate::explain::{explain, list};
 use crate::format::Document;
-use crate::model::Model;
-use crate::replay::{Perform, opening, replay_on};
+use crate::model::{Model, ModelFormatter, Perform};
+use crate::replay::{opening, replay_on};
 use crate::report::{Explanation, Finding, Report};
 use crate::shrink::shrink;
 
@@ -51,10 +51,9 @@ where
             let typed = Typed::new(history, model);
             let part = erased::part(&typed, &counterexample.positions, counterexample.cut);
             let limits = Budget { time: left(), ..Budget::unlimited() };
-            let (partition, words) =
-                (Some(&illegal.partition[..]), Formatted { typed: &typed, formatter });
+            let words = Formatted { typed: &typed, formatter };
             let explained =
-                explain_in(partition, &part, &document.faults, (&typed, &words), &limits);
+                explain(&illegal.partition, &part, &document.faults, (&typed, &words), &limits);
             assert!(
                 explained.is_some() || budget.time.is_some(),
                 "shrinking keeps the history illegal"

@@ -17,27 +17,29 @@
 //! assert!(matches!(check(&history, &Cell, &Budget::unlimited()), Verdict::Illegal(_)));
 //! ```
 //!
+//! [`check`] and [`decide`] check a history in memory, [`Stream`] checks events as they happen, and
+//! [`Model`] describes an object of your own. A [`Budget`] limits any check. The functions named `judge`
+//! add evidence that people can read, and all return a [`Report`].
+//!
 //! | modules | contents |
 //! |---|---|
-//! | [`token`], [`history`] | keys, values and operations |
-//! | [`model`], [`models`] | what a legal step is, and ready models |
-//! | [`search`], [`checker`], [`stream`] | linearizability of one key, of a history, of a running one |
-//! | [`levels`], [`workloads`] | other consistency and isolation levels; Jepsen's invariants |
-//! | [`limits`], [`progress`] | resource limits, and how far a check has come |
+//! | [`history`] | operations, and the events that make them up |
+//! | [`models`], [`program`] | ready models, and a model that another program implements |
+//! | [`judge`](mod@judge), [`levels`], [`workloads`] | linearizability; other consistency and isolation levels; Jepsen's invariants |
 //! | [`format`](mod@format), [`generate`](mod@generate) | reading, writing and making histories |
-//! | [`replay`], [`shrink`], [`explain`], [`ambiguity`], [`page`] | the evidence for a verdict |
-//! | [`judge`](mod@judge) | a verdict with its evidence |
+//! | [`explain`], [`ambiguity`], [`page`] | the evidence for a verdict |
+//! | [`progress`] | how far a check has come |
 //!
 //! Architecture invariant: this crate depends on no database, no network and no other crate of this
 //! workspace. A checker that shares code with the system under test can share its bugs.
 
 #![forbid(unsafe_code)]
 
-pub mod token;
+mod token;
 
 pub mod history;
 
-pub mod model;
+mod model;
 
 pub mod models;
 
@@ -53,17 +55,19 @@ mod register;
 
 mod zone;
 
-pub mod search;
+mod clusters;
 
-pub mod checker;
+mod search;
 
-pub mod limits;
+mod checker;
+
+mod limits;
 
 pub mod progress;
 
-pub mod stream;
+mod stream;
 
-pub mod replay;
+mod replay;
 
 pub mod levels;
 
@@ -71,7 +75,9 @@ pub mod workloads;
 
 pub mod format;
 
-pub mod shrink;
+pub mod program;
+
+mod shrink;
 
 pub mod explain;
 
@@ -93,15 +99,14 @@ mod tests;
 extern crate self as lincheck;
 
 pub use checker::{
-    Budget, Cost, Illegal, Legal, Ruling, Undecided, Verdict, check, check_and_count,
-    check_by_search, check_by_zones, check_quickly, decide,
+    Budget, Cost, Illegal, Legal, Ruling, Undecided, Verdict, check, check_and_count, decide,
 };
 pub use history::Operation;
 pub use limits::ResourceLimits;
-pub use model::{Access, Model, Nature, Quotient};
+pub use model::{Access, Model, ModelFormatter, Nature, Perform, Quotient};
 pub use models::cell::{Cell, CellAction, CellCall, Condition, PutIfOutcome};
 pub use models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
-pub use report::{Anomaly, Dependency, Explanation, Finding, Report};
+pub use report::{Anomaly, Counterexample, Dependency, Explanation, Finding, Report};
 pub use search::{Rules, Shortage};
 pub use stream::{Stream, StreamLoad, StreamVerdict};
-pub use token::{Names, Token};
+pub use token::{Names, Shown, Token};

@@ -51,7 +51,7 @@ impl ResourceLimits {
     ///
     /// # Errors
     /// Returns the resource that ran out.
-    pub fn look_ahead(&self, bytes: u64) -> Result<(), Shortage> {
+    pub(crate) fn look_ahead(&self, bytes: u64) -> Result<(), Shortage> {
         self.look()?;
         if self.bytes_left().is_some_and(|left| left < bytes) {
             return Err(Shortage::Memory);
@@ -63,7 +63,7 @@ impl ResourceLimits {
     ///
     /// # Errors
     /// Returns the resource that ran out.
-    pub fn look(&self) -> Result<(), Shortage> {
+    pub(crate) fn look(&self) -> Result<(), Shortage> {
         if self.left() == Some(Duration::ZERO) {
             return Err(Shortage::Time);
         }

@@ -1,4 +1,4 @@
-//! The trait that every model implements. A model defines which steps of an object are legal.
+//! The traits of a model, which define the legal steps of an object, and how to show and replay them.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -81,7 +81,7 @@ pub trait Model: Sync {
     fn initial(&self) -> Self::State;
 
     /// Returns the action that puts `key` into the model's initial state. Needed only if that state
-    /// differs from the one in which the actions' [`Perform`](crate::replay::Perform)
+    /// differs from the one in which the actions' [`Perform`](crate::model::Perform)
     /// implementation starts.
     fn prelude(&self, _key: &Self::Key) -> Option<Self::Action> {
         None
@@ -126,4 +126,44 @@ pub trait Model: Sync {
     fn depends(&self, _dependent: &Self::Action, writer: &Self::Action) -> bool {
         self.nature(writer) != Nature::Pure
     }
+}
+
+/// Formats a model's operations, states and keys for explanations.
+pub trait ModelFormatter<M: Model> {
+    /// Formats an operation, for example as `put 7` or `get -> 7`.
+    fn action(&self, operation: &Operation<M::Action>) -> String;
+    /// Formats a state, for example as `7` or `absent`.
+    fn state(&self, state: &M::State) -> String;
+    /// Formats a key, for example as `k1`.
+    fn key(&self, key: &M::Key) -> String;
+    /// Returns whether `reader` saw the value that `writer` wrote. The default is false, which
+    /// suits models in which an observed value is the result of many writes.
+    fn is_source(&self, _reader: &M::Action, _writer: &M::Action) -> bool {
+        false
+    }
+    /// Returns the only value that a register must hold for the action to be legal, if there is
+    /// such a value.
+    fn needed(&self, _action: &M::Action) -> Option<String> {
+        None
+    }
+    /// Returns the value with which the action overwrites a register's previous value, if it does
+    /// so.
+    fn written(&self, _action: &M::Action) -> Option<String> {
+        None
+    }
+    /// Returns whether an explanation may list the possible states. Should be false if one state of
+    /// the model represents several states of the real object.
+    fn lists_states(&self) -> bool {
+        true
+    }
+}
+
+/// An action that can be replayed on the combined state of all keys.
+pub trait Perform {
+    /// The state of all keys. The default value is the empty state.
+    type Whole: Default;
+
+    /// Performs the action. Returns false if the result that the client saw differs from the
+    /// object's result.
+    fn perform(&self, whole: &mut Self::Whole) -> bool;
 }

@@ -21,17 +21,17 @@ pub use orders::Order;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bar {
     /// The client.
-    pub process: u64,
+    pub(crate) process: u64,
     /// The time of the invocation.
-    pub invoked: u64,
+    pub(crate) invoked: u64,
     /// The time of the return, if the outcome is known.
-    pub returned: Option<u64>,
+    pub(crate) returned: Option<u64>,
     /// A description of the operation.
-    pub label: String,
+    pub(crate) label: String,
     /// The key that the operation accessed.
-    pub key: String,
+    pub(crate) key: String,
     /// The operation's line number in the input.
-    pub line: usize,
+    pub(crate) line: usize,
 }
 
 /// What a page shows.

@@ -32,7 +32,6 @@
 use crate::model::Access;
 use crate::token::Token;
 
-pub(crate) mod clusters;
 pub(crate) mod quick;
 
 /// The marker for no value or no operation.

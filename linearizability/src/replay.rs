@@ -7,25 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::history::Operation;
-use crate::model::Model;
+use crate::model::{Model, Perform};
 use crate::models::cell::{CellAction, CellCall, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValueAction, KeyValueCall};
 use crate::token::Token;
 
-/// An action that can be replayed on the combined state of all keys.
-pub trait Perform {
-    /// The state of all keys. The default value is the empty state.
-    type Whole: Default;
-
-    /// Performs the action. Returns false if the result that the client saw differs from the
-    /// object's result.
-    fn perform(&self, whole: &mut Self::Whole) -> bool;
-}
-
 /// The reason why an order is not a linearization of a history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum ReplayError {
+pub(crate) enum ReplayError {
     /// The order names an operation that is not in the history.
     #[error("position {0} is beyond the history")]
     Beyond(usize),
@@ -48,11 +38,12 @@ pub enum ReplayError {
     Contradiction(usize),
 }
 
-/// Checks that `order` is a linearization of `history`.
-///
-/// # Errors
-/// Returns the first rule that the order breaks.
-pub fn replay<A: Perform>(history: &[Operation<A>], order: &[usize]) -> Result<(), ReplayError> {
+/// Calls [`replay_on`] with an empty object.
+#[cfg(test)]
+pub(crate) fn replay<A: Perform>(
+    history: &[Operation<A>],
+    order: &[usize],
+) -> Result<(), ReplayError> {
     replay_on(A::Whole::default(), history, order)
 }
 
@@ -74,7 +65,8 @@ where
     whole
 }
 
-/// As [`replay`], starting from `whole`.
+/// Checks that `order` is a linearization of `history` on an object that starts as `whole`, and returns
+/// the first rule that the order breaks.
 pub(crate) fn replay_on<A: Perform>(
     mut whole: A::Whole,
     history: &[Operation<A>],
@@ -106,19 +98,8 @@ pub(crate) fn replay_on<A: Perform>(
     }
 }
 
-/// Checks that `order` is a sequentially consistent order of `history`. Works like [`replay`], but
+/// Checks that `order` is a sequentially consistent order of `history`. Works like [`replay_on`], but
 /// enforces the order of each process instead of real time.
-///
-/// # Errors
-/// Returns the first rule that the order breaks.
-pub fn replay_by_process<A: Perform>(
-    history: &[Operation<A>],
-    order: &[usize],
-) -> Result<(), ReplayError> {
-    replay_by_process_on(A::Whole::default(), history, order)
-}
-
-/// As [`replay_by_process`], starting from `whole`.
 pub(crate) fn replay_by_process_on<A: Perform>(
     mut whole: A::Whole,
     history: &[Operation<A>],

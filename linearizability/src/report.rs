@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::history::Operation;
 use crate::search::Shortage;
-use crate::shrink::Counterexample;
 
 /// A verdict, and what supports it.
 #[derive(Clone, Debug)]
@@ -168,4 +167,27 @@ pub struct Dependency {
     pub key: Option<String>,
     /// One sentence that explains the dependency.
     pub reason: String,
+}
+
+/// A few operations that are illegal by themselves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Counterexample {
+    /// The positions of the operations in the history, in the order of invocation.
+    pub positions: Vec<usize>,
+    /// Operations that returned after this time are treated as having an unknown outcome.
+    pub cut: u64,
+}
+
+impl Counterexample {
+    /// Returns the operations of the counterexample. Those that returned after the cut have an
+    /// unknown outcome.
+    #[must_use]
+    pub fn operations<A: Clone>(&self, history: &[Operation<A>]) -> Vec<Operation<A>> {
+        let copy = |position: &usize| {
+            let mut operation = history[*position].clone();
+            operation.returned = operation.returned.filter(|returned| *returned <= self.cut);
+            operation
+        };
+        self.positions.iter().map(copy).collect()
+    }
 }

@@ -23,44 +23,22 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use crate::checker::Budget;
-use crate::erased::{Checked, ErasedModel, ErasedOperation, Typed, all, part};
+use crate::erased::{Checked, ErasedModel, ErasedOperation, Typed, part};
 use crate::history::Operation;
 use crate::model::{Model, Nature};
+use crate::report::Counterexample;
 use crate::sort;
 
 /// The step limit for confirming that a smaller candidate is still illegal. A candidate that needs
 /// more steps is rejected.
 const STEPS_PER_ATTEMPT: u64 = 1 << 20;
 
-/// A few operations that are illegal by themselves.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Counterexample {
-    /// The positions of the operations in the history, in the order of invocation.
-    pub positions: Vec<usize>,
-    /// Operations that returned after this time are treated as having an unknown outcome.
-    pub cut: u64,
-}
-
-impl Counterexample {
-    /// Returns the operations of the counterexample. Those that returned after the cut have an
-    /// unknown outcome.
-    #[must_use]
-    pub fn operations<A: Clone>(&self, history: &[Operation<A>]) -> Vec<Operation<A>> {
-        let copy = |position: &usize| {
-            let mut operation = history[*position].clone();
-            operation.returned = operation.returned.filter(|returned| *returned <= self.cut);
-            operation
-        };
-        self.positions.iter().map(copy).collect()
-    }
-}
-
 /// Removes operations from `partition` for as long as the rest stays illegal. `partition` holds the
 /// positions in `history` of operations on one key.
 ///
 /// Stops early after `time`. The result is illegal even then, provided that `partition` is.
 #[must_use]
-pub fn shrink<M: Model>(
+pub(crate) fn shrink<M: Model>(
     history: &[Operation<M::Action>],
     partition: &[usize],
     model: &M,
@@ -214,19 +192,21 @@ fn add_with_sources(
     near.append(&mut added);
 }
 
-/// Removes the range `gone` from `part`, together with every operation whose legality may depend on
-/// a removed one, and returns the remaining positions. If `part` is legal, so is the rest.
-#[must_use]
-pub fn without<M: Model>(
+/// Calls [`rest`] with a typed model and no time limit.
+#[cfg(test)]
+pub(crate) fn without<M: Model>(
     part: &[Operation<M::Action>],
     gone: Range<usize>,
     model: &M,
 ) -> Vec<usize> {
     let model = Typed::new(part, model);
-    rest(&all(&model, part.len()), gone, &model, &|| true).unwrap_or_default()
+    let all: Vec<_> = (0..part.len()).map(|at| model.operation(at)).collect();
+    rest(&all, gone, &model, &|| true).unwrap_or_default()
 }
 
-/// Like `without`, but returns `None` if time runs out.
+/// Removes the range `gone` from `part`, together with every operation whose legality may depend on
+/// a removed one, and returns the remaining positions. If `part` is legal, so is the rest.
+/// Returns `None` if time runs out.
 fn rest(
     part: &[ErasedOperation],
     gone: Range<usize>,

@@ -459,6 +459,7 @@ impl<M: Model> Decided<'_, M> {
 
     /// Returns whether every key is legal, including the operations that were left out. Call this
     /// only after [`linearize`](Self::linearize).
+    #[cfg(test)]
     pub(crate) fn all_fit(&self) -> bool {
         let fits = |state: &KeyState| matches!(state.finding, Finding::Legal | Finding::Eased);
         self.zones.states.iter().all(fits)

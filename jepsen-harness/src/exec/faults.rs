@@ -12,9 +12,9 @@ use super::nodes::Nodes;
 use super::process::Process;
 use crate::nemesis::catalog::{Harm, Order, Reach, Victim};
 use crate::nemesis::injection::{FaultTarget, Part};
+use crate::nemesis::schedule::PlannedFault;
 use crate::nemesis::{Effect, Fault, Nemesis, link_effect};
 use crate::proxy::{Condition, Imposed};
-use crate::schedule::PlannedFault;
 
 /// The minimum time for which the clients work undisturbed after a recovery, however long the
 /// recovery took.

@@ -15,7 +15,7 @@ use crate::verdict::{Row, Verdict, junit, overall, table};
 
 /// The arguments of `jepsen kv`.
 #[derive(Debug, clap::Args)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The workloads, comma-separated [default: all].
     #[arg(long, value_enum, value_delimiter = ',')]
     workload: Vec<Workload>,
@@ -49,7 +49,7 @@ impl Arguments {
     ///
     /// If an argument is invalid. A run that cannot be set up is not an error, but gets a void
     /// verdict.
-    pub async fn run(self) -> Result<u8, Failure> {
+    pub(crate) async fn run(self) -> Result<u8, Failure> {
         let faults = catalog::faults(&self.faults).map_err(Failure::unusable)?;
         let out = self.out.unwrap_or_else(|| results_directory("jepsen").join("kv"));
         command::writable(&out, self.junit.as_deref())?;

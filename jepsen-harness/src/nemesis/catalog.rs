@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::packet_faults::{DELAYED, DUPLICATING, LOSSY, REORDERING, THROTTLED};
-pub use super::partition::Reach;
+pub(crate) use super::partition::Reach;
 use super::{data_loss, scaling};
 use crate::proxy::Condition;
 
@@ -15,11 +15,11 @@ pub struct Nemesis {
     /// The name on the command line, in the history and in the report.
     pub name: &'static str,
     /// The nodes that the nemesis affects.
-    pub victim: Victim,
+    pub(crate) victim: Victim,
     /// The action that the nemesis takes.
-    pub harm: Harm,
+    pub(crate) harm: Harm,
     /// A short description of the action.
-    pub does: &'static str,
+    pub(crate) does: &'static str,
     /// The effect that must be measured while the fault is in place. If it is not, the run is void.
     pub measured: &'static str,
 }
@@ -55,7 +55,7 @@ impl Nemesis {
 
 /// The nodes that a nemesis affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Victim {
+pub(crate) enum Victim {
     /// One node, chosen at random.
     One,
     /// The leader at the time of injection.
@@ -68,7 +68,7 @@ pub enum Victim {
 
 /// What a nemesis does to its victims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Harm {
+pub(crate) enum Harm {
     /// `kill -9`, followed by a restart.
     Kill,
     /// A graceful stop, followed by a restart.
@@ -92,7 +92,7 @@ pub enum Harm {
 
 /// A clock or disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub(crate) enum Order {
     /// The node's clock runs fast by this many parts per million, or slow if the value is negative.
     ClockRate(i32),
     /// The node's clock jumps ahead by this many milliseconds.
@@ -111,7 +111,7 @@ pub enum Order {
 
 /// A way to corrupt a node's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Damage {
+pub(crate) enum Damage {
     /// Flips one bit in the middle of the log.
     FlipLog,
     /// Removes the second half of the log's contents.
@@ -422,7 +422,7 @@ pub const ALL: [Nemesis; 41] = [
 
 /// The faults that make a component hang without failing. They run only when requested by name,
 /// because few systems survive them.
-pub const STALLS: &[Nemesis] = &[Nemesis {
+pub(crate) const STALLS: &[Nemesis] = &[Nemesis {
     name: "hung-disk-leader",
     victim: Victim::Leader,
     harm: Harm::Injected(Order::SlowDisk(HUNG_MS)),
@@ -431,7 +431,7 @@ pub const STALLS: &[Nemesis] = &[Nemesis {
 }];
 
 /// Alternative names for nemeses, each with the name under which the nemesis is reported.
-pub const ALIASES: [(&str, &str); 9] = [
+pub(crate) const ALIASES: [(&str, &str); 9] = [
     ("partition", "isolate"),
     ("partition-leader", "isolate-leader"),
     ("partition-follower", "isolate-follower"),
@@ -449,7 +449,7 @@ fn every() -> impl Iterator<Item = &'static Nemesis> {
 
 /// Looks up a nemesis by name or alias.
 #[must_use]
-pub fn named(name: &str) -> Option<&'static Nemesis> {
+pub(crate) fn named(name: &str) -> Option<&'static Nemesis> {
     let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
     every().find(|nemesis| nemesis.name == name)
 }
@@ -462,20 +462,20 @@ impl Fault {
     /// Returns the nemeses in the order in which they are injected. They are healed in reverse
     /// order.
     #[must_use]
-    pub fn parts(&self) -> &[&'static Nemesis] {
+    pub(crate) fn parts(&self) -> &[&'static Nemesis] {
         &self.0
     }
 
     /// Returns whether the fault requires the clients' connections to go through the harness's
     /// proxies.
     #[must_use]
-    pub fn concerns_clients(&self) -> bool {
+    pub(crate) fn concerns_clients(&self) -> bool {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Clients(_)))
     }
 
     /// Returns whether the fault can be injected into external servers.
     #[must_use]
-    pub fn is_outside(&self) -> bool {
+    pub(crate) fn is_outside(&self) -> bool {
         self.0.iter().all(|nemesis| {
             matches!(nemesis.harm, Harm::Clients(_)) && nemesis.victim != Victim::Leader
         })
@@ -483,7 +483,7 @@ impl Fault {
 
     /// Returns whether the fault requires network namespaces, and therefore root privileges.
     #[must_use]
-    pub fn needs_plugs(&self) -> bool {
+    pub(crate) fn needs_plugs(&self) -> bool {
         self.0.iter().any(|nemesis| nemesis.harm == Harm::Unplug)
     }
 
@@ -491,7 +491,7 @@ impl Fault {
     /// depend on Ringleader's wire format. One-way partitions cannot, because they assume that a
     /// node sends only on connections that it dialed.
     #[must_use]
-    pub fn fits_etcd(&self) -> bool {
+    pub(crate) fn fits_etcd(&self) -> bool {
         if self.changes_ids() {
             return false;
         }
@@ -507,7 +507,7 @@ impl Fault {
 
     /// Returns whether the fault requires a cluster with partitions.
     #[must_use]
-    pub fn needs_partitions(&self) -> bool {
+    pub(crate) fn needs_partitions(&self) -> bool {
         self.0.iter().any(|nemesis| scaling::ALL.contains(nemesis))
     }
 
@@ -518,15 +518,8 @@ impl Fault {
 
     /// Returns whether the fault must be simulated inside the nodes, as clock and disk faults are.
     #[must_use]
-    pub fn is_injected(&self) -> bool {
+    pub(crate) fn is_injected(&self) -> bool {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Injected(_)))
-    }
-
-    /// Returns whether the fault breaks the clock assumptions of leader leases. With leases, such a
-    /// fault is expected to cause stale reads. Without leases, it must not.
-    #[must_use]
-    pub fn is_beyond(&self) -> bool {
-        self.0.iter().any(|nemesis| nemesis.is_beyond())
     }
 }
 
@@ -634,7 +627,6 @@ mod tests {
         assert!(!faults[0].concerns_clients());
         assert_eq!(super::faults("none"), Ok(Vec::new()));
         assert_eq!(super::faults("all").unwrap().len(), ALL.len() - 4);
-        assert!(super::faults("pause-leader+clock-jump").unwrap()[0].is_beyond());
         let fits = |text| super::faults(text).unwrap()[0].fits_etcd();
         assert!(fits("kill-leader+stall") && fits("isolate-leader") && fits("bridge"));
         assert!(!fits("wipe"));

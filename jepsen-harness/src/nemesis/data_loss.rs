@@ -22,7 +22,7 @@ const REPLACED: &str = "the node has a new id, and its old id holds no replica";
 
 /// The nemeses that lose data. Their [`Harm`] is only the closest approximation. They cannot be
 /// combined with other nemeses.
-pub const ALL: &[Nemesis] = &[
+pub(crate) const ALL: &[Nemesis] = &[
     Nemesis {
         name: "old-copy",
         victim: Victim::One,

@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep_until};
 use super::catalog::Victim;
 use super::{Effect, FaultReport, Nemesis, title};
 use crate::history::Phase;
+use crate::nemesis::schedule::PlannedFault;
 use crate::recorder::Histories;
-use crate::schedule::PlannedFault;
 
 /// One nemesis of a fault, with the node that it hits.
 #[derive(Clone, Copy)]

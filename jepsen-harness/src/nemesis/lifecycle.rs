@@ -9,8 +9,8 @@ use super::corruption::{self, Damaged};
 use super::injection::{FaultTarget, Part};
 use super::{Effect, FaultReport, data_loss, packet_faults, partition, process, scaling, title};
 use crate::cluster::{Cluster, RECOVERY_MAX};
+use crate::nemesis::schedule::PlannedFault;
 use crate::proxy::{Condition, Imposed, Traffic};
-use crate::schedule::PlannedFault;
 
 /// A nemesis that has been injected and not yet healed.
 pub(crate) enum Held {

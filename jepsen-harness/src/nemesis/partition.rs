@@ -11,7 +11,7 @@ use crate::proxy::Traffic;
 
 /// The shape of a partition or packet fault: the directed links that it affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
+pub(crate) enum Reach {
     /// The links from and to the victim.
     Around,
     /// The links on which the victim sends.
@@ -30,7 +30,7 @@ pub enum Reach {
 impl Reach {
     /// Returns whether this shape includes the link `from -> to` in a cluster of `nodes` nodes.
     #[must_use]
-    pub fn hits(self, victim: Option<usize>, from: usize, to: usize, nodes: usize) -> bool {
+    pub(crate) fn hits(self, victim: Option<usize>, from: usize, to: usize, nodes: usize) -> bool {
         let is_victim = |node: usize| victim.is_none_or(|victim| victim == node);
         match self {
             Self::Around => is_victim(from) || is_victim(to),

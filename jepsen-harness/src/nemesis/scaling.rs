@@ -24,7 +24,7 @@ const VOTERS_TARGET: Duration = Duration::from_secs(5);
 
 /// The nemeses of a cluster with partitions. Their [`Harm`] is only the closest approximation, and
 /// determines only which other nemeses they can be combined with.
-pub const ALL: &[Nemesis] = &[
+pub(crate) const ALL: &[Nemesis] = &[
     Nemesis {
         name: "kill-for-good",
         victim: Victim::One,

@@ -291,8 +291,7 @@ async fn check_clusters(
     let plan = plan(arguments, arguments.seed, server, out, (&WORKLOADS, &faults(FAULTS)));
     let log =
         |text: &str| if arguments.verbose { progress.say(text) } else { progress.status(text) };
-    let mut scenario = Scenario::default();
-    scenario.validates = true;
+    let mut scenario = Scenario { validates: true, ..Scenario::default() };
     if !scenario.is_supported_by(server) {
         scenario.validates = false;
         findings
@@ -301,7 +300,7 @@ async fn check_clusters(
     }
     scenario.encrypted = arguments.encrypted;
     let outcome = run_scenario(&plan, &scenario, &log).await;
-    progress.clear();
+    Progress::clear();
     match outcome {
         Ok(outcome) => {
             findings.rows.extend(outcome.rows.iter().cloned());
@@ -314,7 +313,7 @@ async fn check_clusters(
         Err(error) => findings.void("cluster", &error),
     }
     scenarios::run_all(arguments, (&plan, &scenario), &log, findings).await;
-    progress.clear();
+    Progress::clear();
 }
 
 /// Checks a copy of the source with a mutant applied: first its model, and then a real cluster if

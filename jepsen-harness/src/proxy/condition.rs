@@ -32,11 +32,11 @@ pub struct Condition {
 
 impl Condition {
     /// Connections are closed.
-    pub const CUT: Self = Self { cut: true, ..Self::WHOLE };
+    pub(crate) const CUT: Self = Self { cut: true, ..Self::WHOLE };
     /// Connections stay open, and their data is held back.
-    pub const STALLED: Self = Self { stalled: true, ..Self::WHOLE };
+    pub(crate) const STALLED: Self = Self { stalled: true, ..Self::WHOLE };
     /// Data passes unchanged.
-    pub const WHOLE: Self = Self {
+    pub(crate) const WHOLE: Self = Self {
         cut: false,
         stalled: false,
         delay: Duration::ZERO,
@@ -49,7 +49,7 @@ impl Condition {
 
     /// Returns the condition that applies both `self` and `other`.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub(crate) fn and(self, other: Self) -> Self {
         let slower = match (self.bytes_per_second, other.bytes_per_second) {
             (Some(one), Some(two)) => Some(one.min(two)),
             (one, two) => one.or(two),

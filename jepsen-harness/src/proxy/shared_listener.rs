@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use super::{State, take};
 
 /// The process id of each node, or 0 if the node is not running.
-pub type Dialers = Arc<Vec<AtomicU32>>;
+pub(crate) type Dialers = Arc<Vec<AtomicU32>>;
 
 /// Accepts connections, and hands each to the link of the node that dialed. `links` is indexed by
 /// that node.

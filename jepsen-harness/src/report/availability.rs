@@ -8,14 +8,12 @@ use serde_json::{Value, json};
 
 use super::statistics::float;
 use crate::history::{Line, OperationLine, Stage};
+use crate::recorder::DISCARDED_READ;
 
 pub(super) const WINDOW_SECONDS: u64 = 300;
 
 /// A window meets the objective if at most one in this many requests fails.
 const REQUESTS_PER_FAILURE: u64 = 10_000;
-
-/// The reason recorded for a read that the server answered, but whose result the checker cannot use.
-pub(crate) const DISCARDED_READ: &str = "read over a new connection";
 
 /// The failure reasons that still count as served requests. All but the first are responses with
 /// HTTP status 400.
@@ -49,15 +47,14 @@ impl Window {
 
 /// The availability of one run. Its last window may be shorter than five minutes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Availability {
+pub(crate) struct Availability {
     pub(super) windows: Vec<Window>,
 }
 
 impl Availability {
     /// Measures the availability of a history.
     #[must_use]
-    pub fn of(lines: &[Line]) -> Self {
+    pub(crate) fn of(lines: &[Line]) -> Self {
         let mut windows = vec![Window::default()];
         for line in lines {
             let Line::Operation(line) = line else { continue };
@@ -73,7 +70,7 @@ impl Availability {
 
     /// Returns the figures as JSON.
     #[must_use]
-    pub fn document(&self) -> Value {
+    pub(crate) fn document(&self) -> Value {
         json!({
             "objective": 1.0 - 1.0 / float(REQUESTS_PER_FAILURE), "window_seconds": WINDOW_SECONDS,
             "mean": self.mean(), "windows_met": self.windows_met(), "windows": self.windows,

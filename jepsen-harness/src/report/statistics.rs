@@ -6,30 +6,30 @@ use crate::history::{Function, Line, OperationLine, Process, Stage};
 use crate::nemesis::FaultReport;
 
 /// The length of a bucket.
-pub const BUCKET_NS: u64 = 100_000_000;
+pub(crate) const BUCKET_NS: u64 = 100_000_000;
 
 /// The operations that ended in one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Bucket {
+pub(crate) struct Bucket {
     /// Latencies of the acknowledged operations, sorted, in nanoseconds.
-    pub latencies_ns: Vec<u64>,
+    pub(crate) latencies_ns: Vec<u64>,
     /// The number of operations that failed.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// The number of operations with an unknown outcome.
-    pub unknown: u64,
+    pub(crate) unknown: u64,
 }
 
 impl Bucket {
     /// Returns the number of acknowledged operations.
     #[must_use]
-    pub fn acknowledged(&self) -> u64 {
+    pub(crate) fn acknowledged(&self) -> u64 {
         self.latencies_ns.len() as u64
     }
 }
 
 /// Groups the operations into buckets, from the start of the run to its last operation.
 #[must_use]
-pub fn buckets(lines: &[Line]) -> Vec<Bucket> {
+pub(crate) fn buckets(lines: &[Line]) -> Vec<Bucket> {
     let mut invoked: BTreeMap<Process, u64> = BTreeMap::new();
     let mut buckets: Vec<Bucket> = Vec::new();
     for line in lines {
@@ -63,7 +63,7 @@ pub fn buckets(lines: &[Line]) -> Vec<Bucket> {
 /// Returns a percentile of a sorted slice: the smallest value that is at least as large as
 /// `percent` percent of the values.
 #[must_use]
-pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
+pub(crate) fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.saturating_sub(1)).copied()
 }
@@ -71,13 +71,13 @@ pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
 /// Converts a count to a float, for drawing or division.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "drawings need no more than 52 bits")]
-pub fn float(count: u64) -> f64 {
+pub(crate) fn float(count: u64) -> f64 {
     count as f64
 }
 
 /// Returns all latencies of a run, sorted.
 #[must_use]
-pub fn latencies_ns(buckets: &[Bucket]) -> Vec<u64> {
+pub(crate) fn latencies_ns(buckets: &[Bucket]) -> Vec<u64> {
     let mut all: Vec<u64> =
         buckets.iter().flat_map(|bucket| bucket.latencies_ns.iter().copied()).collect();
     all.sort_unstable();
@@ -86,7 +86,7 @@ pub fn latencies_ns(buckets: &[Bucket]) -> Vec<u64> {
 
 /// Returns the longest interval within `from..to` in which no operation was acknowledged.
 #[must_use]
-pub fn longest_silence_ns(lines: &[Line], from: u64, to: u64) -> u64 {
+pub(crate) fn longest_silence_ns(lines: &[Line], from: u64, to: u64) -> u64 {
     let mut longest = 0;
     let mut last = from;
     for line in lines {
@@ -100,20 +100,20 @@ pub fn longest_silence_ns(lines: &[Line], from: u64, to: u64) -> u64 {
 }
 
 /// The length of a window of availability.
-pub const WINDOW_NS: u64 = 5_000_000_000;
+pub(crate) const WINDOW_NS: u64 = 5_000_000_000;
 
 /// The operations that ended in one window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Window {
+pub(crate) struct Window {
     /// The number of acknowledged operations.
-    pub acknowledged: u64,
+    pub(crate) acknowledged: u64,
     /// The number of operations that ended, with any outcome.
-    pub ended: u64,
+    pub(crate) ended: u64,
 }
 
 /// Groups the operations into 5-second windows, from the start of the run to its last operation.
 #[must_use]
-pub fn windows(lines: &[Line]) -> Vec<Window> {
+pub(crate) fn windows(lines: &[Line]) -> Vec<Window> {
     let mut windows: Vec<Window> = Vec::new();
     for line in lines {
         let Line::Operation(line) = line else { continue };
@@ -132,7 +132,7 @@ pub fn windows(lines: &[Line]) -> Vec<Window> {
 
 /// Returns the time from `from` to the first acknowledgment of a write that began after `from`.
 #[must_use]
-pub fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
+pub(crate) fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
     let mut begun: BTreeSet<Process> = BTreeSet::new();
     for line in lines {
         let Line::Operation(line) = line else { continue };
@@ -168,7 +168,7 @@ fn wrote(line: &OperationLine) -> bool {
 /// one. Only writes that began after the fault was fully injected count, because a leader that is
 /// about to be killed still answers.
 #[must_use]
-pub fn next_write_ms(lines: &[Line], fault: &FaultReport) -> Option<u64> {
+pub(crate) fn next_write_ms(lines: &[Line], fault: &FaultReport) -> Option<u64> {
     let acknowledged_ns = fault.struck_ns + writes_again_ns(lines, fault.struck_ns)?;
     Some((acknowledged_ns - fault.start_ns) / 1_000_000)
 }

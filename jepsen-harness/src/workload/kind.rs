@@ -30,7 +30,7 @@ pub enum Kind {
 
 impl Kind {
     /// Every workload, in the order of the documentation.
-    pub const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Item,
         Self::Register,
         Self::Counter,
@@ -44,7 +44,7 @@ impl Kind {
 
     /// Returns the workload's name on the command line.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Item => "item",
             Self::Register => "register",
@@ -60,7 +60,7 @@ impl Kind {
 
     /// Returns a one-line description for `jepsen list`.
     #[must_use]
-    pub fn does(self) -> &'static str {
+    pub(crate) fn does(self) -> &'static str {
         match self {
             Self::Item => "GetItem, PutItem, DeleteItem, conditional puts that return the old item",
             Self::Register => "reads, writes and compare-and-set of registers",
@@ -104,7 +104,7 @@ impl Kind {
     /// Returns the minimum number of acknowledged operations per second of load. A run with fewer
     /// is void.
     #[must_use]
-    pub fn rate_min(self) -> u64 {
+    pub(crate) fn rate_min(self) -> u64 {
         match self {
             Self::Bank | Self::HotKey | Self::Tables => 10,
             Self::Item

@@ -12,7 +12,7 @@ use crate::history::{Condition, Function};
 use crate::recorder::Completion;
 
 /// A seeded stream of operations that can adapt to the responses so far.
-pub trait Script: Send {
+pub(crate) trait Script: Send {
     /// Returns the next operation.
     fn next(&mut self) -> Operation;
 
@@ -42,7 +42,7 @@ pub struct Size {
 
 /// Creates the script for a workload.
 #[must_use]
-pub fn script(kind: Kind, random: Random, size: Size) -> Box<dyn Script> {
+pub(crate) fn script(kind: Kind, random: Random, size: Size) -> Box<dyn Script> {
     let most = |most: u64| Size { operations_per_key: size.operations_per_key.min(most), ..size };
     match kind {
         Kind::Item | Kind::Index | Kind::Sessions | Kind::Register => {

@@ -5,5 +5,4 @@ mod arguments;
 mod cluster;
 mod exec;
 mod lonely;
-mod proxy;
 mod verify;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::ModelFormatter;
 use crate::history::Operation;
+use crate::model::ModelFormatter;
 use crate::models::counter::{Counter, CounterAction, CounterCall};
 use crate::models::mutex::{Mutex, MutexAction, MutexCall};
 use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use crate::models::set::{Set, SetAction, SetCall};
+use crate::models::unordered_queue::{UnorderedAction, UnorderedQueue};
 use crate::token::{Names, Token};
 
 /// Formats objects whose values are plain tokens.
@@ -123,5 +124,37 @@ impl ModelFormatter<Counter> for ObjectFormatter<'_> {
 
     fn key(&self, key: &Token) -> String {
         self.show(*key)
+    }
+}
+
+/// Formats unordered queues.
+#[derive(Clone, Copy, Debug)]
+pub struct UnorderedQueueFormatter<'a>(pub &'a Names);
+
+impl ModelFormatter<UnorderedQueue> for UnorderedQueueFormatter<'_> {
+    fn action(&self, operation: &Operation<UnorderedAction>) -> String {
+        let Operation { process, action, invoked, returned, index } = *operation;
+        let operation = Operation { process, action: action.0, invoked, returned, index };
+        ModelFormatter::<Queue>::action(&ObjectFormatter { names: self.0 }, &operation)
+    }
+
+    fn state(&self, state: &Vec<Token>) -> String {
+        ModelFormatter::<Queue>::state(
+            &ObjectFormatter { names: self.0 },
+            &state.iter().copied().collect(),
+        )
+    }
+
+    fn key(&self, (key, value): &(Token, Option<Token>)) -> String {
+        let value = value.map(|value| format!(", element {}", self.0.show(value)));
+        format!("{}{}", self.0.show(*key), value.unwrap_or_default())
+    }
+
+    fn is_source(&self, reader: &UnorderedAction, writer: &UnorderedAction) -> bool {
+        ModelFormatter::<Queue>::is_source(&ObjectFormatter { names: self.0 }, &reader.0, &writer.0)
+    }
+
+    fn lists_states(&self) -> bool {
+        false
     }
 }

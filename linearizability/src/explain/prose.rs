@@ -26,7 +26,7 @@ pub(super) struct Whole {
 pub(super) struct Prose<'a> {
     pub(super) part: &'a [ErasedOperation],
     pub(super) failing: &'a ErasedOperation,
-    pub(super) whole: Option<Whole>,
+    pub(super) whole: Whole,
     pub(super) model: &'a dyn ErasedModel,
     pub(super) formatter: &'a dyn ErasedFormatter,
 }
@@ -59,7 +59,7 @@ impl<'a> Prose<'a> {
     fn states(&self, budget: &Budget, sentences: &mut Vec<String>) {
         let time = budget.time.map_or(TIME_FOR_STATES, |time| (time / 4).min(TIME_FOR_STATES));
         let budget = Budget { time: Some(time), ..Budget::steps(STEPS_FOR_STATES) };
-        let in_whole = (self.whole.as_ref())
+        let in_whole = Some(&self.whole)
             .filter(|whole| whole.operations.len() <= OPERATIONS_FOR_STATES)
             .and_then(|whole| {
                 states::during(&whole.operations, &whole.failing, self.model, &budget)
@@ -120,8 +120,7 @@ impl<'a> Prose<'a> {
             sentences.push(self.unwritten(&value));
             return Vec::new();
         }
-        let scope = if self.whole.is_some() { "" } else { " in this excerpt" };
-        sentences.push(format!("{value} can only come from {}{scope}.", enumerate(origins, "or")));
+        sentences.push(format!("{value} can only come from {}.", enumerate(origins, "or")));
 
         // Pair each possible origin with the first overwriting operation that is known to come
         // after it.
@@ -176,9 +175,7 @@ impl<'a> Prose<'a> {
 
     /// Returns a sentence that says that no write can be the source of `value`.
     fn unwritten(&self, value: &str) -> String {
-        let Some(Whole { operations, failing }) = &self.whole else {
-            return format!("Nothing in this excerpt had begun to write {value} by then.");
-        };
+        let Whole { operations, failing } = &self.whole;
         let others = || operations.iter().filter(|it| it.action != failing.action);
         if let Some(later) = others().find(|it| self.formatter.is_source(failing.action, it.action))
         {

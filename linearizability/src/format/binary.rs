@@ -41,10 +41,10 @@ use super::{Fault, FormatError, Problem};
 use std::collections::HashMap;
 
 /// The bytes at the start of every file in this format.
-pub const MAGIC: [u8; 4] = [0x89, b'L', b'C', b'H'];
+pub(crate) const MAGIC: [u8; 4] = [0x89, b'L', b'C', b'H'];
 
 /// The version of the format. No other version exists.
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
 const FAULT_BEGINS: u8 = 4;
 const FAULT_ENDS: u8 = 5;
@@ -57,7 +57,7 @@ const DEPTH_MAX: usize = 64;
 ///
 /// # Errors
 /// Fails at the first entry that is invalid or that `each` rejects. The error names the entry.
-pub fn read(
+pub(crate) fn read(
     bytes: &[u8],
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {

@@ -26,7 +26,7 @@ pub enum Vocabulary {
 impl Vocabulary {
     /// Returns the name of an operation in this vocabulary.
     #[must_use]
-    pub const fn name(self, call: CellCall) -> &'static str {
+    pub(crate) const fn name(self, call: CellCall) -> &'static str {
         match (self, call) {
             (Self::Item, CellCall::Get { .. }) => "get",
             (Self::Item, CellCall::Put { .. }) => "put",
@@ -40,7 +40,7 @@ impl Vocabulary {
 
     /// Returns the names of the operations, as a list for an error message.
     #[must_use]
-    pub const fn expected(self) -> &'static str {
+    pub(crate) const fn expected(self) -> &'static str {
         match self {
             Self::Register => "read or write",
             Self::CasRegister => "read, write or cas",

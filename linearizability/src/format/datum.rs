@@ -68,33 +68,12 @@ impl Datum {
     }
 
     /// Returns the token of a number, a text or a keyword, and `None` for any other value.
-    pub fn token(&self, names: &mut Names) -> Option<Token> {
+    pub(crate) fn token(&self, names: &mut Names) -> Option<Token> {
         match self {
             Self::Number(number) => Some(Token::from(*number)),
             Self::Text(text) => Some(names.token(text)),
             Self::Keyword(word) => Some(names.token(&format!(":{word}"))),
             Self::Nil | Self::Bool(_) | Self::Vector(_) | Self::Map(_) | Self::Other(_) => None,
-        }
-    }
-
-    /// Like [`token`](Self::token), but also accepts `null`, for which it returns `Some(None)`.
-    pub fn optional_token(&self, names: &mut Names) -> Option<Option<Token>> {
-        if *self == Self::Nil { Some(None) } else { self.token(names).map(Some) }
-    }
-
-    /// Converts any value except nil to a form that has a [`token`](Self::token). A collection
-    /// becomes the text of its notation. A boolean, decimal or symbol becomes its notation prefixed
-    /// with `#`.
-    #[must_use]
-    pub fn scalar(self) -> Self {
-        match self {
-            Self::Nil | Self::Number(_) | Self::Text(_) | Self::Keyword(_) => self,
-            Self::Bool(_) | Self::Other(_) => Self::Text(format!("#{self}")),
-            Self::Vector(_) => Self::Text(self.to_string()),
-            Self::Map(mut entries) => {
-                entries.sort_by_cached_key(|(key, _)| key.to_string());
-                Self::Text(Self::Map(entries).to_string())
-            }
         }
     }
 

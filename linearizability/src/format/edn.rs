@@ -13,7 +13,7 @@ const DEPTH_MAX: usize = 64;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdnError {
     /// The number of lines in the text before the line of the error.
-    pub lines_before: usize,
+    pub(crate) lines_before: usize,
     /// What is wrong, and what was expected.
     pub message: String,
 }
@@ -49,12 +49,12 @@ impl<'a> Parser<'a> {
     /// Returns whether the whole text has been consumed. Does not skip white space, so call
     /// `skip_space` first.
     #[must_use]
-    pub const fn is_at_end(&self) -> bool {
+    pub(crate) const fn is_at_end(&self) -> bool {
         self.at == self.text.len()
     }
 
     /// Returns the number of lines before the line of the next character.
-    pub fn lines_before(&mut self) -> usize {
+    pub(crate) fn lines_before(&mut self) -> usize {
         self.lines += self.text[self.counted..self.at].matches('\n').count();
         self.counted = self.at;
         self.lines
@@ -65,7 +65,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Skips white space, commas, comments and values discarded by `#_`.
-    pub fn skip_space(&mut self) {
+    pub(crate) fn skip_space(&mut self) {
         self.skip_space_at(0);
     }
 
@@ -89,7 +89,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns an error that says that `what` was expected at the current position.
-    pub fn expected(&mut self, what: &str) -> EdnError {
+    pub(crate) fn expected(&mut self, what: &str) -> EdnError {
         let column = self.at - self.text[..self.at].rfind('\n').map_or(0, |before| before + 1) + 1;
         let message = if self.rest().is_empty() {
             format!("ends in the middle; expected {what}; the file may be truncated")
@@ -100,7 +100,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes `symbol` if it is the next character, and returns whether it was.
-    pub fn take(&mut self, symbol: char) -> bool {
+    pub(crate) fn take(&mut self, symbol: char) -> bool {
         let there = self.rest().starts_with(symbol);
         if there {
             self.at += symbol.len_utf8();

@@ -20,7 +20,7 @@ use crate::token::{Names, Token};
 #[non_exhaustive]
 pub struct Conventions {
     /// Whether a read of `nil` is legal in every state, instead of observing an empty register.
-    pub nil_reads_are_unknown: bool,
+    pub(crate) nil_reads_are_unknown: bool,
     /// Whether a `cas` that failed without an error observed a different value, instead of only
     /// having had no effect.
     pub failed_cas_is_mismatch: bool,
@@ -73,16 +73,6 @@ pub fn read_registers(
         }
         document
     })
-}
-
-/// Replaces the key and the value, or each member of the value, by [`Datum::scalar`].
-pub fn flatten(record: &mut Record, by_member: bool) {
-    let flat = |datum: &mut Datum| *datum = std::mem::replace(datum, Datum::Nil).scalar();
-    record.key.iter_mut().for_each(flat);
-    match &mut record.value {
-        Some(Datum::Vector(members)) if by_member => members.iter_mut().for_each(flat),
-        value => value.iter_mut().for_each(flat),
-    }
 }
 
 /// A vocabulary in which `nil` can be written, and a completion may supply the value of a write.

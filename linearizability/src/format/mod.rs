@@ -30,6 +30,7 @@ pub mod dialect;
 
 pub mod cells;
 pub mod knossos;
+pub mod multi_register;
 pub mod objects;
 pub mod siblings;
 pub mod texts;
@@ -57,11 +58,11 @@ pub struct Document<A> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// The kind of fault, such as `kill` or `partition`.
-    pub kind: String,
+    pub(crate) kind: String,
     /// The affected node, if the fault affects a single node.
-    pub node: Option<u64>,
+    pub(crate) node: Option<u64>,
     /// Whether this event marks the end of the fault and not its start.
-    pub ended: bool,
+    pub(crate) ended: bool,
     /// The time of the event.
     pub time: u64,
 }

@@ -19,7 +19,7 @@ pub enum Kind {
 impl Kind {
     /// Returns the name of the event type, which is the same in all formats.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Invoke => "invoke",
             Self::Ok => "ok",
@@ -30,7 +30,7 @@ impl Kind {
 
     /// Parses the name of an event type.
     #[must_use]
-    pub fn of(name: &str) -> Option<Self> {
+    pub(crate) fn of(name: &str) -> Option<Self> {
         match name {
             "invoke" => Some(Self::Invoke),
             "ok" => Some(Self::Ok),
@@ -73,7 +73,7 @@ impl Record {
 
     /// Returns the error for a field that is missing or has the wrong form.
     #[must_use]
-    pub fn wrong(&self, field: &'static str, expected: &'static str) -> Problem {
+    pub(crate) fn wrong(&self, field: &'static str, expected: &'static str) -> Problem {
         let found = match (field, &self.f) {
             ("f", Some(f)) => Some(format!("{f:?}")),
             _ => self.field(field).map(Datum::to_string),

@@ -7,7 +7,7 @@ use super::Problem;
 use super::datum::Datum;
 use super::dialect::{Dialect, key_or_only, same_value, token, unknown_f};
 use super::record::Record;
-use crate::levels::convergence::{SiblingAction, SiblingCall};
+use crate::models::siblings::{SiblingAction, SiblingCall};
 use crate::token::{Names, Token};
 
 /// The operations on a value with siblings.

@@ -26,10 +26,11 @@ use std::time::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::session::{ambiguity, illegal};
-use crate::explain::{CellFormatter, ModelFormatter};
+use crate::explain::CellFormatter;
 use crate::format::Document;
 use crate::history::Operation;
 use crate::limits::ResourceLimits;
+use crate::model::ModelFormatter;
 use crate::models::cell::{CellAction, CellValue};
 use crate::report::{Finding, Report};
 use crate::search::Shortage;

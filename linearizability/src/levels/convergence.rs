@@ -44,12 +44,9 @@ use crate::history::Operation;
 use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellCall, CellValue};
 use crate::models::set::{SetAction, SetCall};
-use crate::report::{Explanation, Finding, Report};
+use crate::report::{Counterexample, Explanation, Finding, Report};
 use crate::search::Shortage;
-use crate::shrink::Counterexample;
 use crate::token::{Names, Token};
-
-pub use siblings::{SiblingAction, SiblingCall};
 
 /// The effect of an operation, as far as convergence is concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +111,7 @@ impl Converge for SetAction {
 
 /// A way in which a key failed to converge.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Violation {
+pub(crate) enum Violation {
     /// Two final reads saw different values. Holds their positions.
     Disagreement(usize, usize),
     /// A read saw a value that no operation had begun to write. Holds the read's position and the
@@ -130,7 +127,7 @@ pub enum Violation {
 
 /// The result of a convergence check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// All keys converged.
     Legal,
     /// Some key did not converge.

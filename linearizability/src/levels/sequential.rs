@@ -30,19 +30,19 @@ use std::time::Instant;
 
 use crate::checker::{self, Budget, Ruling, since};
 use crate::erased::{self, ErasedModel, Typed};
-use crate::explain::{ModelFormatter, draw, list};
+use crate::explain::{draw, list};
 use crate::format::Document;
 use crate::history::Operation;
-use crate::model::{Model, Nature};
-use crate::replay::{Perform, opening, replay_by_process_on};
-use crate::report::{Explanation, Finding, Report};
+use crate::model::{Model, ModelFormatter, Nature, Perform};
+use crate::replay::{opening, replay_by_process_on};
+use crate::report::{Counterexample, Explanation, Finding, Report};
 use crate::search::Shortage;
-use crate::shrink::{Counterexample, remove_chunks};
+use crate::shrink::remove_chunks;
 use crate::sort;
 
 /// The result of a check for sequential consistency.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// The history is legal. Holds the positions of the operations in an order that explains all
     /// results, and that has been verified by replaying it.
     Legal(Vec<usize>),

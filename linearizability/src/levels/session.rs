@@ -32,14 +32,14 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Instant;
 
-use crate::explain::{CellFormatter, ModelFormatter, draw, list};
+use crate::explain::{CellFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::limits::ResourceLimits;
+use crate::model::ModelFormatter;
 use crate::models::cell::{CellAction, CellValue};
-use crate::report::{Explanation, Finding, Report};
+use crate::report::{Counterexample, Explanation, Finding, Report};
 use crate::search::Shortage;
-use crate::shrink::Counterexample;
 use crate::token::Token;
 
 /// A session guarantee.
@@ -78,7 +78,7 @@ impl Guarantee {
 
 /// The result of checking session guarantees.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub(crate) enum Verdict {
     /// Every key has an order of versions that satisfies all constraints.
     Legal,
     /// The read at this position saw a value that no operation had begun to write before the read
@@ -94,17 +94,17 @@ pub enum Verdict {
 
 /// A constraint on the order of a key's versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Demand {
+pub(crate) struct Demand {
     /// The guarantee that requires this order.
-    pub guarantee: Guarantee,
+    pub(crate) guarantee: Guarantee,
     /// The position of the earlier operation of the process.
-    pub first: usize,
+    pub(crate) first: usize,
     /// The position of the later operation of the same process.
-    pub second: usize,
+    pub(crate) second: usize,
     /// The version that is earlier.
-    pub earlier: CellValue,
+    pub(crate) earlier: CellValue,
     /// The version that is later.
-    pub later: CellValue,
+    pub(crate) later: CellValue,
 }
 
 /// An edge in the constraint graph of a key. A node is either a version, or an auxiliary node that

@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::explain::ModelFormatter;
 use crate::history::Operation;
-use crate::model::{Model, Nature};
-use crate::replay::Perform;
+use crate::model::{Model, ModelFormatter, Nature, Perform};
 use crate::token::{Names, Token};
 
 /// The balances that are not zero.

@@ -8,7 +8,7 @@ pub mod multi_register;
 pub mod mutex;
 pub mod nondeterministic;
 pub mod preset;
-pub mod program;
 pub mod queue;
 pub mod set;
+pub mod siblings;
 pub mod unordered_queue;

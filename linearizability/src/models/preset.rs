@@ -1,9 +1,8 @@
 //! Wraps a model so that its keys start in a different initial state.
 
 use super::cell::{Cell, CellAction};
-use crate::explain::ModelFormatter;
 use crate::history::Operation;
-use crate::model::{Access, Model, Nature, Quotient};
+use crate::model::{Access, Model, ModelFormatter, Nature, Quotient};
 use crate::token::Token;
 
 type Prelude<A> = Box<dyn Fn(Token) -> A + Send + Sync>;

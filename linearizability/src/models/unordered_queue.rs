@@ -7,12 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use super::queue::{Queue, QueueAction, QueueCall, Taken};
-use crate::explain::{ModelFormatter, ObjectFormatter};
+use super::queue::{QueueAction, QueueCall, Taken};
 use crate::history::Operation;
-use crate::model::{Model, Nature};
-use crate::replay::Perform;
-use crate::token::{Names, Token};
+use crate::model::{Model, Nature, Perform};
+use crate::token::Token;
 
 /// Unordered queues; see the [module](self).
 #[derive(Clone, Copy, Debug)]
@@ -106,37 +104,5 @@ impl Perform for UnorderedAction {
         };
         queue.extend((count > 1).then_some((value, count - 1)));
         true
-    }
-}
-
-/// Formats unordered queues.
-#[derive(Clone, Copy, Debug)]
-pub struct UnorderedQueueFormatter<'a>(pub &'a Names);
-
-impl ModelFormatter<UnorderedQueue> for UnorderedQueueFormatter<'_> {
-    fn action(&self, operation: &Operation<UnorderedAction>) -> String {
-        let Operation { process, action, invoked, returned, index } = *operation;
-        let operation = Operation { process, action: action.0, invoked, returned, index };
-        ModelFormatter::<Queue>::action(&ObjectFormatter { names: self.0 }, &operation)
-    }
-
-    fn state(&self, state: &Vec<Token>) -> String {
-        ModelFormatter::<Queue>::state(
-            &ObjectFormatter { names: self.0 },
-            &state.iter().copied().collect(),
-        )
-    }
-
-    fn key(&self, (key, value): &(Token, Option<Token>)) -> String {
-        let value = value.map(|value| format!(", element {}", self.0.show(value)));
-        format!("{}{}", self.0.show(*key), value.unwrap_or_default())
-    }
-
-    fn is_source(&self, reader: &UnorderedAction, writer: &UnorderedAction) -> bool {
-        ModelFormatter::<Queue>::is_source(&ObjectFormatter { names: self.0 }, &reader.0, &writer.0)
-    }
-
-    fn lists_states(&self) -> bool {
-        false
     }
 }

@@ -4,9 +4,8 @@
 
 use crate::checker::Budget;
 use crate::erased::{self, Checked, ErasedModel, ErasedOperation, INITIAL, Typed};
-use crate::explain::ModelFormatter;
 use crate::history::Operation;
-use crate::model::{Model, Nature};
+use crate::model::{Model, ModelFormatter, Nature};
 use crate::numbering::Numbering;
 use crate::report::{Finding, Report};
 
@@ -14,7 +13,7 @@ use crate::report::{Finding, Report};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     /// A label that says which operations are ordered.
-    pub name: String,
+    pub(crate) name: String,
     /// Positions of the operations, each with the state of its key afterwards.
     pub steps: Vec<(usize, String)>,
 }

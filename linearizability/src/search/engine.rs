@@ -16,13 +16,13 @@ use crate::model::Nature;
 
 /// The limits at which a search gives up.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits<'a> {
+pub(crate) struct Limits<'a> {
     /// The maximum number of model steps.
-    pub steps: u64,
+    pub(crate) steps: u64,
     /// The wall-clock deadline.
-    pub deadline: Option<Instant>,
+    pub(crate) deadline: Option<Instant>,
     /// A flag that is set to cancel the search.
-    pub stop: Option<&'a AtomicBool>,
+    pub(crate) stop: Option<&'a AtomicBool>,
 }
 
 /// The resource that ran out, or the other reason why a search gave up.
@@ -58,17 +58,17 @@ impl fmt::Display for Shortage {
 
 /// One operation of a linearization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub(crate) struct Placed {
     /// The operation's position in the input of the search.
-    pub position: usize,
+    pub(crate) position: usize,
     /// A linearization point: a time within the operation's interval at which it can have taken
     /// effect.
-    pub point: u64,
+    pub(crate) point: u64,
 }
 
 /// What the search found out about one partition.
 #[derive(Clone, Debug)]
-pub enum Outcome<S> {
+pub(crate) enum Outcome<S> {
     /// The partition is legal, with this linearization.
     Legal(Vec<Placed>),
     /// No configuration survives the return of an operation.

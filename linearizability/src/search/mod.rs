@@ -99,9 +99,10 @@ mod slots;
 pub(crate) mod tiny;
 mod witness;
 
-pub use engine::{Limits, Outcome, Placed, Shortage};
+pub use engine::Shortage;
 pub use rules::Rules;
 
+pub(crate) use engine::{Limits, Outcome, Placed};
 pub(crate) use portfolio::search;
 pub(crate) use schedule::in_order;
 

@@ -1,11 +1,10 @@
 //! Causal consistency agrees with its definition on small random histories.
 
-use crate::Finding;
 use crate::explain::CellFormatter;
 use crate::format::{Document, Vocabulary, json_lines, read_with};
 use crate::levels::causal::{self, Causality};
 use crate::levels::session::{self, Guarantee};
-use crate::{Budget, CellAction, Token};
+use crate::{Budget, CellAction, Finding, Token};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::random::Random;
-use crate::levels::convergence::{self, Converge, SiblingAction, SiblingCall, Verdict};
+use crate::levels::convergence::{self, Converge, Verdict};
 use crate::models::set::{SetAction, SetCall};
+use crate::models::siblings::{SiblingAction, SiblingCall};
 use crate::{Budget, CellAction, Operation, Token};
 
 type Values = BTreeSet<Token>;

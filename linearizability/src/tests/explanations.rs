@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::Finding;
-use crate::explain::{CellFormatter, explain};
+use crate::explain::CellFormatter;
 use crate::format::{Document, Vocabulary};
 use crate::judge::judge;
-use crate::{Budget, Cell, CellAction, Condition, Model, Names, Operation, PutIfOutcome, Token};
+use crate::{
+    Budget, Cell, CellAction, Condition, Finding, Model, Names, Operation, PutIfOutcome, Token,
+};
 
 use super::random::Random;
 
@@ -142,10 +143,6 @@ fn every_claim_about_values_holds_in_the_whole_history() {
                 of_overwrites += 1;
             }
         }
-        // An explanation of an excerpt must not make claims about the whole history.
-        let part = counterexample.operations(history);
-        let alone = explain(&part, &[], &Cell, &formatter, &Budget::unlimited()).unwrap().prose;
-        assert!(!alone.contains("whole history") && !alone.contains("never written"), "{alone}");
     }
     assert!(
         of_states > cases / 3 && of_sources > cases / 20 && of_overwrites > cases / 100,

@@ -6,9 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::random::Random;
+use crate::format::dialect::Each;
 use crate::format::record::Entry;
 use crate::format::{
-    Format, FormatError, Vocabulary, binary, cells, json_lines, objects, read_with, siblings, texts,
+    Format, FormatError, Vocabulary, binary, cells, jepsen, json_lines, objects, read_with,
+    siblings, texts,
 };
 use crate::generate::{Shape, generate};
 use crate::levels::isolation::{History, Objects};
@@ -97,7 +99,8 @@ fn two_elements_are_no_key_and_a_value() {
     let keyed = "{:process 0, :type :invoke, :f :read, :value [7 nil]}
         {:process 0, :type :ok, :f :read, :value [7 1]}";
     let register = Vocabulary::Register;
-    let read = read_with(&register, |each| Format::JepsenEdn.read(keyed.as_bytes(), each));
+    let source = |each: Each<'_>| Format::JepsenEdn.read(keyed.as_bytes(), each);
+    let read = read_with(&register, |each| jepsen::split_keys(source, each));
     let action = CellAction::get(Token::from(7), Some(Token::from(1)));
     assert_eq!(read.unwrap().operations[0].action, action);
 }

@@ -3,10 +3,9 @@
 
 use std::fmt::Write as _;
 
-use crate::Budget;
-use crate::Report;
 use crate::format::Format;
 use crate::levels::isolation::{self, History, Isolation, Listing, Objects};
+use crate::{Budget, Report};
 
 use super::random::Random;
 

@@ -5,11 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::Budget;
-use crate::Finding;
-use crate::Report;
 use crate::format::Format;
 use crate::levels::isolation::{self, History, Isolation, Listing, Objects};
+use crate::{Budget, Finding, Report};
 
 use super::random::Random;
 use super::snapshot_store;

@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::random::Random;
 use crate::format::Format;
-use crate::levels::convergence::{self, Converge, SiblingAction, SiblingCall, Violation};
+use crate::levels::convergence::{self, Converge, Violation};
 use crate::levels::isolation::{self, History, Isolation, Listing, Objects};
 use crate::levels::sequential;
 use crate::levels::session::{self, Guarantee};
+use crate::model::Perform;
 use crate::models::set::{SetAction, SetCall};
-use crate::replay::{Perform, replay_by_process};
+use crate::models::siblings::{SiblingAction, SiblingCall};
+use crate::replay::replay_by_process_on;
 use crate::{Budget, Cell, CellAction, Operation, Shortage, Token};
 
 fn cases() -> u64 {
@@ -87,7 +89,7 @@ fn sequential_agrees_with_trying_every_order() {
         match sequential::check(&history, &Cell, &Budget::unlimited()) {
             sequential::Verdict::Legal(order) => {
                 assert!(expected, "case {case}: legal? {history:#?}");
-                assert_eq!(replay_by_process(&history, &order), Ok(()));
+                assert_eq!(replay_by_process_on(BTreeMap::new(), &history, &order), Ok(()));
             }
             sequential::Verdict::Illegal(_) => {
                 assert!(!expected, "case {case}: illegal? {history:#?}");

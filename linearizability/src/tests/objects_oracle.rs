@@ -2,12 +2,14 @@
 //! Uses small random histories with equal times, unknown outcomes and some wrong results.
 
 use super::random::Random;
+use crate::checker::check_by_search;
+use crate::model::Perform;
 use crate::models::counter::{Counter, CounterAction, CounterCall};
 use crate::models::mutex::{Mutex, MutexAction, MutexCall};
 use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use crate::models::set::{Set, SetAction, SetCall};
-use crate::replay::{Perform, replay};
-use crate::{Budget, Model, Operation, Token, Verdict, check, check_by_search};
+use crate::replay::replay;
+use crate::{Budget, Model, Operation, Token, Verdict, check};
 
 fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use super::second_opinions::{cautious_verdicts, verdicts};
-use crate::shrink::{Counterexample, shrink, without};
+use crate::report::Counterexample;
+use crate::shrink::{shrink, without};
 use crate::{Cell, CellAction, CellCall, Condition, Operation, PutIfOutcome, Token, Verdict};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};

@@ -4,10 +4,9 @@
 
 use super::generator::{Mix, Shape, generate};
 use super::random::Random;
+use crate::checker::{check_by_search, check_quickly};
 use crate::replay::replay;
-use crate::{
-    Budget, Cell, CellAction, CellCall, Operation, Token, Verdict, check_by_search, check_quickly,
-};
+use crate::{Budget, Cell, CellAction, CellCall, Operation, Token, Verdict};
 
 /// A history from a seed.
 fn history(seed: u64) -> Vec<Operation<CellAction>> {

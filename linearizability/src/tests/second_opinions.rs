@@ -1,9 +1,8 @@
 //! Checks one history in several ways: with the whole checker, with its search alone, and with the
 //! search minus one of its rules. Each serves as an oracle for the others.
 
-use crate::{
-    Budget, Model, Nature, Operation, Rules, Verdict, check, check_by_search, check_quickly,
-};
+use crate::checker::{check_by_search, check_quickly};
+use crate::{Budget, Model, Nature, Operation, Rules, Verdict, check};
 
 /// Returns the rule sets to compare: all rules, all but one, and none, as well as variants that
 /// start with the narrow search.

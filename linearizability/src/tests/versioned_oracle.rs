@@ -181,7 +181,7 @@ fn worst(history: &[Transaction], level: &str) -> (String, usize) {
 }
 
 #[test]
-fn the_worst_class_is_shown_by_a_shortest_cycle() {
+fn the_worst_class_comes_first_and_is_shown_by_shortest_cycles() {
     // There are two write cycles, of three transactions and of two. The latter two also form a read
     // cycle, which is less severe.
     let circles = [
@@ -191,7 +191,9 @@ fn the_worst_class_is_shown_by_a_shortest_cycle() {
         committed(1, &[write(3, 1), write(4, 2), write(5, 1), read(6, 1)]),
         committed(1, &[write(4, 1), write(3, 2), write(6, 1), read(5, 1)]),
     ];
-    assert_eq!(worst(&circles, "serializable"), ("G0".to_owned(), 2));
+    let found = judge(&circles, "serializable").anomalies;
+    let found: Vec<_> = found.iter().map(|it| (it.name.as_str(), it.cycle.len())).collect();
+    assert_eq!(found[..2], [("G0", 3), ("G0", 2)]);
     // A cycle of four anti-dependencies, with no shorter cycle.
     let skew = [0, 1, 2, 3].map(|key| committed(1, &[read(key, 0), write((key + 1) % 4, 1)]));
     assert_eq!(worst(&skew, "serializable"), ("G2-item".to_owned(), 4));

@@ -4,18 +4,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::Report;
-use crate::explain::CellFormatter;
+use crate::explain::{CellFormatter, UnorderedQueueFormatter};
 use crate::format::dialect::Each;
 use crate::format::knossos::{self, Conventions};
-use crate::format::{Format, FormatError, Vocabulary};
+use crate::format::{Format, FormatError, Vocabulary, multi_register};
 use crate::judge::judge;
 use crate::models::bank::{Bank, BankFormatter};
-use crate::models::multi_register::{self, MultiRegister, MultiRegisterFormatter};
+use crate::models::multi_register::{MultiRegister, MultiRegisterFormatter};
 use crate::models::preset::{Preset, PresetFormatter};
-use crate::models::unordered_queue::{UnorderedQueue, UnorderedQueueFormatter};
+use crate::models::unordered_queue::UnorderedQueue;
 use crate::workloads::{self, Workload, bank_history, queue_history};
-use crate::{Budget, Token};
+use crate::{Budget, Report, Token};
 
 use super::random::Random;
 

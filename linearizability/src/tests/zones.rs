@@ -5,8 +5,9 @@
 //! read and write. `LINCHECK_EXHAUSTIVE=1` adds the histories of five operations that have
 //! compare-and-sets or deletes.
 
+use crate::checker::check_by_zones;
 use crate::replay::replay;
-use crate::{Cell, CellAction, Condition, Operation, PutIfOutcome, Token, Verdict, check_by_zones};
+use crate::{Cell, CellAction, Condition, Operation, PutIfOutcome, Token, Verdict};
 
 /// The value of a register: the number of the operation that wrote it.
 type State = Option<usize>;

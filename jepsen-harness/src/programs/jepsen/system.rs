@@ -10,12 +10,12 @@ use crate::binaries::invocation;
 use crate::cluster::{NotANode, Reads};
 use crate::command::{self, Failure, UNUSABLE, VOID};
 use crate::exec::{self, Choices, Test, USUAL_FAULTS, Unusable};
+use crate::nemesis::schedule::seconds_min;
 use crate::nemesis::{Fault, catalog};
 use crate::outcome::Outcome;
 use crate::report::{self, Report};
 use crate::run::{Plan, run_scenario};
 use crate::scenario::Scenario;
-use crate::schedule::seconds_min;
 use crate::workload::{EtcdReads, Kind, Load, Size, Target};
 
 use super::{RunArguments, TargetName, words};
@@ -256,11 +256,13 @@ fn scenario(
     faults: &[Fault],
     server: &Path,
 ) -> Result<Scenario, Failure> {
-    let mut scenario = Scenario::default();
-    scenario.large_tables = arguments.large_tables;
-    scenario.partitions = arguments.partitions.unwrap_or(0).into();
-    scenario.partition_bytes = arguments.partition_bytes;
-    scenario.validates = arguments.validate;
+    let scenario = Scenario {
+        large_tables: arguments.large_tables,
+        partitions: arguments.partitions.unwrap_or(0).into(),
+        partition_bytes: arguments.partition_bytes,
+        validates: arguments.validate,
+        ..Scenario::default()
+    };
     if let Some(fault) = faults.iter().find(|it| it.needs_partitions() && scenario.partitions == 0)
     {
         return Err(Failure::unusable(format!("the fault {fault} needs --partitions")));

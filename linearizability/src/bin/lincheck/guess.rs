@@ -3,11 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use lincheck::format::Format;
-use lincheck::format::Problem;
 use lincheck::format::datum::Datum;
-use lincheck::format::jepsen;
 use lincheck::format::record::{Entry, Kind, Record};
+use lincheck::format::{Format, Problem, jepsen};
 
 use crate::names::{LevelName, ModelName};
 use crate::order;

@@ -22,8 +22,7 @@ use lincheck::levels::isolation::Objects;
 use lincheck::page::Page;
 use lincheck::progress::Progress;
 use lincheck::workloads::Workload;
-use lincheck::{Budget, Operation, ResourceLimits, Shortage};
-use lincheck::{Finding, Report};
+use lincheck::{Budget, Finding, Operation, Report, ResourceLimits, Shortage};
 
 use crate::assumptions::Assumptions;
 use crate::coverage::Coverage;

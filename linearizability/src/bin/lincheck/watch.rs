@@ -5,15 +5,14 @@ use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use clap::Args;
-use lincheck::explain::{CellFormatter, KeyValueFormatter, ModelFormatter, ObjectFormatter};
+use lincheck::explain::{CellFormatter, KeyValueFormatter, ObjectFormatter};
 use lincheck::format::dialect::event;
 use lincheck::format::json_lines::Reader;
 use lincheck::format::record::{Entry, Kind};
 use lincheck::format::{Dialect, Problem, objects, texts};
 use lincheck::history::Event;
 use lincheck::models::{counter::Counter, mutex::Mutex, queue::Queue, set::Set};
-use lincheck::stream::{Stream, StreamVerdict};
-use lincheck::{Cell, KeyValue, Model, Names};
+use lincheck::{Cell, KeyValue, Model, ModelFormatter, Names, Stream, StreamVerdict};
 
 use crate::check::seconds;
 use crate::coverage::{Coverage, Gap, MISSING_KEYS};

@@ -23,33 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Converge, Deed, Read, Violation};
 use crate::history::Operation;
+use crate::models::siblings::{SiblingAction, SiblingCall};
 use crate::token::Token;
-
-/// One operation on a value with siblings.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SiblingAction {
-    /// The key.
-    pub key: Token,
-    /// The request and its result.
-    pub call: SiblingCall,
-}
-
-/// A request on a value with siblings, and its result.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum SiblingCall {
-    /// Read all siblings.
-    Get {
-        /// The siblings that were read. Meaningless if the outcome is unknown.
-        seen: BTreeSet<Token>,
-    },
-    /// Add a sibling that replaces the siblings which the client had read.
-    Put {
-        /// The value.
-        value: Token,
-        /// The values that the new sibling replaces.
-        context: BTreeSet<Token>,
-    },
-}
 
 impl Converge for SiblingAction {
     fn key(&self) -> Token {

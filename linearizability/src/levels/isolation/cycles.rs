@@ -16,7 +16,6 @@ use rustc_hash::FxHashMap;
 
 use super::anomaly::{Class, EXAMPLES_MAX, Found};
 use super::graph::{Edge, Graph, Kind};
-use super::history::Call;
 use super::level::{Isolation, Order};
 use super::versions::{Precedence, Versions};
 use super::{History, Lists, NONE, number};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lincheck::ambiguity::Ambiguity;
-use lincheck::explain::{KeyValueFormatter, ModelFormatter, ObjectFormatter};
+use lincheck::explain::{KeyValueFormatter, ObjectFormatter, UnorderedQueueFormatter};
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Kind, Record};
 use lincheck::format::{Dialect, Document, objects, read_with, siblings, texts};
@@ -13,14 +13,16 @@ use lincheck::models::counter::{Counter, CounterAction, CounterCall};
 use lincheck::models::mutex::{Mutex, MutexAction};
 use lincheck::models::nondeterministic::AnyOf;
 use lincheck::models::preset::{Preset, PresetFormatter};
-use lincheck::models::program::{Program, ProgramFormatter};
-use lincheck::models::unordered_queue::{UnorderedAction, UnorderedQueue, UnorderedQueueFormatter};
+use lincheck::models::siblings::{SiblingAction, SiblingCall};
+use lincheck::models::unordered_queue::{UnorderedAction, UnorderedQueue};
 use lincheck::models::{queue::Queue, set::Set};
 use lincheck::page::Order;
-use lincheck::replay::Perform;
+use lincheck::program::{Program, ProgramFormatter};
 use lincheck::workloads::{Workload, queue_history};
-use lincheck::{Budget, KeyValue, KeyValueAction, KeyValueCall, Model, Operation, Ruling, Token};
-use lincheck::{Finding, Report};
+use lincheck::{
+    Budget, Finding, KeyValue, KeyValueAction, KeyValueCall, Model, ModelFormatter, Operation,
+    Perform, Report, Ruling, Token,
+};
 
 use super::own_order::{self, OwnOrder};
 use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Placed, Refusal};
@@ -330,10 +332,10 @@ impl Asked<'_> {
                 values.iter().map(|value| names.show(*value).to_string()).collect();
             format!("[{}]", shown.join(" "))
         };
-        let say = |it: &Operation<convergence::SiblingAction>| match &it.action.call {
-            convergence::SiblingCall::Get { .. } if !it.is_known() => "get -> ?".to_owned(),
-            convergence::SiblingCall::Get { seen } => format!("get -> {}", list(seen)),
-            convergence::SiblingCall::Put { value, context } => {
+        let say = |it: &Operation<SiblingAction>| match &it.action.call {
+            SiblingCall::Get { .. } if !it.is_known() => "get -> ?".to_owned(),
+            SiblingCall::Get { seen } => format!("get -> {}", list(seen)),
+            SiblingCall::Put { value, context } => {
                 format!("put {} for {}", names.show(*value), list(context))
             }
         };

@@ -8,10 +8,8 @@
 
 use std::collections::HashMap;
 
-use lincheck::explain::ModelFormatter;
 use lincheck::format::Document;
-use lincheck::replay::Perform;
-use lincheck::{Model, Nature, Operation};
+use lincheck::{Model, ModelFormatter, Nature, Operation, Perform};
 
 /// Finds the ties in a history, as pairs of positions. A tie is an operation and the same client's
 /// next operation on the same key, where the second is invoked at exactly the time at which the

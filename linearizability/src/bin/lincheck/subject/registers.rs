@@ -3,20 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lincheck::Finding;
 use lincheck::ambiguity::Ambiguity;
-use lincheck::explain::{CellFormatter, ModelFormatter};
+use lincheck::explain::CellFormatter;
 use lincheck::format::datum::Datum;
-use lincheck::format::edn;
 use lincheck::format::knossos::{self, Conventions};
-use lincheck::format::{Document, Vocabulary, read_with};
+use lincheck::format::{Document, Vocabulary, edn, multi_register, read_with};
 use lincheck::levels::{causal, convergence, session};
-use lincheck::models::multi_register::{
-    self, MultiAction, MultiRegister, MultiRegisterFormatter, Step,
-};
+use lincheck::models::multi_register::{MultiAction, MultiRegister, MultiRegisterFormatter, Step};
 use lincheck::models::preset::{Preset, PresetFormatter};
-use lincheck::replay::Perform;
-use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
+use lincheck::{
+    Cell, CellAction, CellCall, Finding, Model, ModelFormatter, Names, Operation, Perform, Token,
+};
 
 use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Refusal, spare};
 use crate::assumptions::{FailedCas, NilReads, initial_flag};

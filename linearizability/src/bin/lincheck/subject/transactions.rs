@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 
-use lincheck::Finding;
-use lincheck::Names;
 use lincheck::format::Problem;
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind};
 use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
+use lincheck::{Finding, Names};
 
 use super::{ALTERNATIVE_TIME, Asked, Judged, Known, Placed, Refusal, spare};
 use crate::assumptions::initial_flag;

@@ -3,9 +3,7 @@
 //! All clients use one register. Each operation has its own client, so operations overlap in every
 //! possible way.
 
-use lincheck::checker::{Budget, Verdict, check};
-use lincheck::history::Operation;
-use lincheck::model::{Model, Nature};
+use lincheck::{Budget, Model, Nature, Operation, Verdict, check};
 use ringleader_core::ids::RequestId;
 
 /// A value of the register. Initially the register holds no value.

@@ -2,12 +2,10 @@
 //! again when healed. Also tests its counters, because a fault without a measured effect voids a
 //! run.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use jepsen_harness::proxy::{Condition, Link, Links, Traffic};
+use super::{Condition, Link, Links, Traffic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -130,4 +128,25 @@ async fn conditions_of_two_faults_are_taken_back_one_by_one() {
     let before = links.since(&late).delayed;
     assert!(reaches(link.address()).await);
     assert_eq!(links.since(&late).delayed, before);
+}
+
+/// The request starts like a frame, and ends with a half-close. The server replies and closes.
+#[tokio::test]
+async fn an_opaque_link_delivers_everything_that_was_sent_before_a_close() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let links = Links::outside(&[listener.local_addr().unwrap()]).await.unwrap().opaque();
+    let late = Condition { delay: Duration::from_millis(20), ..Condition::WHOLE };
+    for condition in [Condition::WHOLE, late] {
+        links.impose(condition, |_, _| true);
+        let mut client = TcpStream::connect(links.get(0, 0).unwrap().address()).await.unwrap();
+        client.write_all(b"RLOCK").await.unwrap();
+        client.shutdown().await.unwrap();
+        let (mut request, mut reply) = (String::new(), String::new());
+        let (mut server, _) = listener.accept().await.unwrap();
+        server.read_to_string(&mut request).await.unwrap();
+        server.write_all(b"locked").await.unwrap();
+        drop(server);
+        client.read_to_string(&mut reply).await.unwrap();
+        assert_eq!([request, reply], ["RLOCK", "locked"], "{condition:?}");
+    }
 }

@@ -12,15 +12,15 @@ use crate::nemesis::catalog::STALLS;
 
 /// One fault of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlannedFault {
+pub(crate) struct PlannedFault {
     /// When the fault is injected, counted from the start of the load.
-    pub at: Duration,
+    pub(crate) at: Duration,
     /// The fault to inject.
-    pub fault: Fault,
+    pub(crate) fault: Fault,
     /// How long the fault lasts.
-    pub hold: Duration,
+    pub(crate) hold: Duration,
     /// The randomly chosen victim, for nemeses that do not choose by role.
-    pub node: usize,
+    pub(crate) node: usize,
 }
 
 /// The length of a slot. It is long enough for an undisturbed start, a fault that lasts several
@@ -39,14 +39,14 @@ const _: () = assert!(CALM_MS + START_SPREAD_MS + HOLD_MS + HOLD_SPREAD_MS < SLO
 /// Returns the minimum duration of the load, in whole seconds, that gives each of `faults` faults a
 /// slot.
 #[must_use]
-pub fn seconds_min(faults: usize) -> u64 {
+pub(crate) fn seconds_min(faults: usize) -> u64 {
     (faults as u64).saturating_mul(SLOT_MS).div_ceil(1_000)
 }
 
 /// Plans the faults for a load of duration `load`, with one fault per slot. The plan is empty if
 /// `faults` is.
 #[must_use]
-pub fn plan(
+pub(crate) fn plan(
     faults: &[Fault],
     load: Duration,
     nodes: usize,

@@ -23,14 +23,13 @@ use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
-use crate::explain::ModelFormatter;
 use crate::format::datum::Datum;
 use crate::format::dialect::key_or_only;
 use crate::format::record::{Kind, Record};
 use crate::format::{Dialect, Problem, jepsen};
 use crate::history::Operation;
+use crate::model::{ModelFormatter, Perform};
 use crate::models::nondeterministic::{AnyOf, Choices};
-use crate::replay::Perform;
 use crate::token::{Names, Token};
 
 /// How long the program may take for one reply.
@@ -178,15 +177,9 @@ impl Program {
         fields
     }
 
-    /// Returns the error if the program has crashed, hung or printed invalid output. Every later
-    /// step is then treated as illegal, so any verdict must be discarded.
-    #[must_use]
-    pub fn failure(&self) -> Option<String> {
-        self.link().failure.clone()
-    }
-
-    /// Closes the program's input, waits for the end of its output, and returns its [failure](Self::failure). Call it
-    /// before trusting a verdict, because only the end of the output shows that no surplus line is on its way.
+    /// Closes the program's input, waits for the end of its output, and returns the error if the program
+    /// has crashed, hung or printed invalid output. Every later step was then treated as illegal, so call
+    /// this before trusting a verdict.
     #[must_use]
     pub fn finish(&self) -> Option<String> {
         let mut link = self.link();

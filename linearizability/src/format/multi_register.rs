@@ -1,0 +1,113 @@
+//! Reads the operations of a multi-register.
+
+use std::sync::Arc;
+
+use super::datum::Datum;
+use super::dialect::key_or_only;
+use super::knossos::Conventions;
+use super::record::{Entry, Record};
+use super::{Dialect, Document, FormatError, Problem, dialect, read_with};
+use crate::models::multi_register::{MultiAction, Step};
+use crate::token::{Names, Token};
+
+/// Reads operations whose value is a list of `[:read register value]` and `[:write register value]`,
+/// or `:r` and `:w`.
+///
+/// # Errors
+/// Fails at the first invalid line. The error names the line.
+pub fn read(
+    conventions: Conventions,
+    source: impl FnOnce(dialect::Each<'_>) -> Result<(), FormatError>,
+) -> Result<Document<MultiAction>, FormatError> {
+    read_with(&Notation(conventions), |each| {
+        source(&mut |line, mut entry| {
+            // Workloads name these operations freely; only the value counts.
+            if let Entry::Event(record) = &mut entry {
+                record.f = None;
+            }
+            each(line, entry)
+        })
+    })
+}
+
+struct Notation(Conventions);
+
+impl Notation {
+    fn action(
+        &self,
+        record: &Record,
+        answered: bool,
+        names: &mut Names,
+    ) -> Result<MultiAction, Problem> {
+        let mut step = |member: &Datum| {
+            let [f, register, value] = member.members()? else { return None };
+            let (register, value) = (register.any_token(names)?, value.any_token(names));
+            let is_unknown = !answered || value.is_none() && self.0.nil_reads_are_unknown;
+            match f.word()? {
+                "r" | "read" if is_unknown => Some((register, Step::ReadAny)),
+                "r" | "read" => Some((register, Step::Read(value))),
+                "w" | "write" => Some((register, Step::Write(value))),
+                _ => None,
+            }
+        };
+        let steps = match &record.value {
+            Some(Datum::Vector(members)) => members.iter().map(&mut step).collect(),
+            // A read may be invoked before it is known which registers it will return.
+            None | Some(Datum::Nil | Datum::Keyword(_)) if !answered => Some(Arc::from([])),
+            _ => None,
+        };
+        let steps = steps.ok_or_else(|| record.wrong("value", self.expected()))?;
+        Ok(MultiAction { key: self.key(record, names)?, steps })
+    }
+}
+
+impl Dialect for Notation {
+    type Action = MultiAction;
+
+    fn expected(&self) -> &'static str {
+        "a list of [\"read\", register, value] and [\"write\", register, value]"
+    }
+
+    fn name(&self, _: &MultiAction) -> &'static str {
+        "txn"
+    }
+
+    fn key_of(&self, action: &MultiAction) -> Token {
+        action.key
+    }
+
+    fn key(&self, record: &Record, names: &mut Names) -> Result<Token, Problem> {
+        key_or_only(record, names)
+    }
+
+    fn invoked(&self, record: &Record, names: &mut Names) -> Result<MultiAction, Problem> {
+        self.action(record, false, names)
+    }
+
+    fn returned(
+        &self,
+        record: &Record,
+        asked: &MultiAction,
+        line: usize,
+        names: &mut Names,
+    ) -> Result<MultiAction, Problem> {
+        if record.value.as_ref().is_none_or(|value| *value == Datum::Nil) {
+            return Ok(asked.clone());
+        }
+        let steps = self.action(record, true, names)?.steps;
+        // A read may return other registers than it named, but every write must be confirmed.
+        let is_write = |(_, step): &&(Token, Step)| matches!(step, Step::Write(_));
+        let confirms = |(asked, done): (&(Token, Step), &(Token, Step))| {
+            asked == done || *asked == (done.0, Step::Write(None))
+        };
+        let [invoked, done] = [&asked.steps, &steps].map(|it| it.iter().filter(is_write));
+        let is_same =
+            invoked.clone().count() == done.clone().count() && invoked.zip(done).all(confirms);
+        if !is_same && !asked.steps.is_empty() {
+            let found = record.value.as_ref().map(Datum::to_string).unwrap_or_default();
+            let invoked = "other writes".to_owned();
+            return Err(Problem::Mismatch { field: "value", found, line, invoked });
+        }
+        Ok(MultiAction { key: asked.key, steps })
+    }
+}
