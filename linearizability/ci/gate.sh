@@ -34,7 +34,7 @@ code=0
   --html "$reports/pages" "$@" -- "${files[@]}" || code=$?
 
 case $code in
-  0) echo "all $(grep -c '^  <testcase' "$reports/verdicts.xml") histories are legal" ;;
+  0) echo "all $(grep -c '<testcase ' "$reports/verdicts.xml") histories are legal" ;;
   1) echo "an illegal history: see $reports/pages" >&2 ;;
   2) echo "a file that is no history: see $reports/verdicts.json" >&2 ;;
   3) echo "an undecided history: see $reports/verdicts.json" >&2 ;;

@@ -255,9 +255,10 @@ fn reports_name_every_file() {
     assert!(text(&output.stderr).starts_with(&format!("1 of 3: {legal}\n2 of 3: {illegal}\n")));
     let xml = fs::read_to_string(&junit).unwrap();
     assert!(xml.contains("tests=\"3\" skipped=\"0\" failures=\"1\" errors=\"1\""), "{xml}");
-    assert!(xml.contains("<failure type=\"illegal\" message=\"key 0: no order"), "{xml}");
+    assert!(xml.contains("<failure message=\"key 0: no order"), "{xml}");
+    assert!(xml.contains(" type=\"illegal\">"), "{xml}");
     assert!(xml.contains("read -&gt; &lt;&amp;"), "{xml}");
-    assert!(xml.contains("<error type=\"unusable\""), "{xml}");
+    assert!(xml.contains(" type=\"unusable\"/>"), "{xml}");
     let mut written: Vec<String> = fs::read_dir(&pages)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
