@@ -1,6 +1,6 @@
 //! Injects the scheduled faults into the cluster, and measures that each took effect.
 //!
-//! A fault that had no effect proves nothing. Each fault therefore ends with a measured [`Effect`],
+//! A fault that had no effect proves nothing. Each fault therefore ends with a measured `Effect`,
 //! and a run is void if any fault had none. After each fault the cluster must recover by itself.
 //! The recovery time is measured, and a failure to recover is a violation.
 

@@ -81,7 +81,7 @@ pub trait Model: Sync {
     fn initial(&self) -> Self::State;
 
     /// Returns the action that puts `key` into the model's initial state. Needed only if that state
-    /// differs from the one in which the actions' [`Perform`](crate::model::Perform)
+    /// differs from the one in which the actions' [`Perform`]
     /// implementation starts.
     fn prelude(&self, _key: &Self::Key) -> Option<Self::Action> {
         None

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The faults that a link applies to the data sent on it. The default forwards everything
-/// immediately. Several conditions on one link are combined with [`Condition::and`].
+/// immediately. Several conditions on one link are combined.
 ///
 /// Probabilities are in thousandths. They apply to whole frames between replicas, because the
 /// protocol assumes a network that may lose, duplicate and reorder *messages*. A `Hello`

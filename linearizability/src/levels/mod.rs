@@ -2,7 +2,7 @@
 //!
 //! | level | requires | decided by | limits |
 //! |---|---|---|---|
-//! | linearizable | one copy of the data, in real-time order | [`checker`](crate::checker) | |
+//! | linearizable | one copy of the data, in real-time order | [`check`](crate::check) | |
 //! | sequential | one copy, in the order of each process | [`sequential`] | all keys at once; exponential in the number of processes |
 //! | session guarantees | a consistent view within each process | [`session`] | cells, distinct values, key by key |
 //! | causal, causal+ | no read misses a write on which it depends | [`causal`] | cells, distinct values |
