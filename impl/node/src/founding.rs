@@ -14,7 +14,7 @@
 
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, PEERS_MAX};
 use crate::peer::{
-    Cluster, Connection, FIRST_CLIENT, HandshakeError, PeerTls, Peers, Target, identify,
+    Cluster, Connection, HandshakeError, INITIATOR, PeerTls, Peers, Target, WAITING, identify,
 };
 use crate::system::{Listener, Stream};
 use ringleader_protocols::history::founding::{Attempt, Next};
@@ -29,11 +29,6 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
-
-/// The ids that the waiting node and the initiator use in the handshake. A node that has a store
-/// refuses a greeting that is not addressed to its own id.
-const WAITING: NodeId = NodeId(FIRST_CLIENT.0 - 1);
-pub(crate) const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
 
 const ASK_LOCK: u8 = b'L';
 const CONFIRM: u8 = b'C';

@@ -53,8 +53,8 @@ pub(crate) enum Input {
     Force { group: GroupId, force: Force },
     /// A recovery starts a group again, with a peer list of this version.
     Recreate { group: GroupId, version: u64 },
-    /// A request to stop the node or, if a home group is given, only its replica of that group.
-    Stop(Option<GroupId>),
+    /// A request to stop the node.
+    Stop,
 }
 
 /// A frame from a peer.

@@ -12,7 +12,7 @@ use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
 use ringleader_wire::Command;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -26,8 +26,6 @@ pub(crate) struct Local<S: ReplicatedState> {
     host: RefCell<Option<Host<S>>>,
     /// The groups below this one are home groups. A node with fixed states may have any number of them.
     homes_end: GroupId,
-    /// The home groups whose replicas were stopped before the node.
-    stopped: RefCell<BTreeSet<GroupId>>,
     /// For each local replica whose removal a peer has reported, the log index of the configuration
     /// that removed it.
     removed: RefCell<BTreeMap<GroupId, LogIndex>>,
@@ -62,11 +60,10 @@ impl<S: ReplicatedState> Statuses for Local<S> {
 impl<S: ReplicatedState> Local<S> {
     pub(crate) fn new(host: Option<Host<S>>, home_groups: u32) -> Self {
         let homes_end = GroupId(home_groups.into()).max(GroupId::CONTROL);
-        let (stopped, removed, observers, woken, progress, space) = Default::default();
+        let (removed, observers, woken, progress, space) = Default::default();
         Self {
             host: RefCell::new(host),
             homes_end,
-            stopped,
             removed,
             observers,
             woken,
@@ -92,7 +89,7 @@ impl<S: ReplicatedState> Local<S> {
         group: GroupId,
         look: impl FnOnce(&Replica<S>) -> T,
     ) -> Option<T> {
-        self.with_host(|host| host.replica(group).filter(|_| !self.is_stopped(group)).map(look))?
+        self.with_host(|host| host.replica(group).map(look))?
     }
 
     /// Returns whether the local replica is a member of its group, as far as this node knows.
@@ -155,16 +152,6 @@ impl<S: ReplicatedState> Local<S> {
 
     pub(crate) fn is_home(&self, group: GroupId) -> bool {
         group < self.homes_end
-    }
-
-    /// Silences the replica of a home group: it gets no requests, and its messages are dropped.
-    pub(crate) fn stop(&self, group: GroupId) {
-        assert!(self.is_home(group));
-        self.stopped.borrow_mut().insert(group);
-    }
-
-    pub(crate) fn is_stopped(&self, group: GroupId) -> bool {
-        self.stopped.borrow().contains(&group)
     }
 
     /// Drops the host with its states. Also drops the observers, because they may hold references

@@ -213,8 +213,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.route(group, &[]).transfer(to).await
     }
 
-    /// Transfers the leadership of every group that this node leads to another node, as
-    /// [`Handle::hand_over`] does for one group.
+    /// Transfers the leadership of every group that this node leads to another node, so that clients
+    /// need not wait for an election when the node stops. Returns once the transfers have ended, or
+    /// after a time limit.
     pub async fn hand_over(&self) {
         let leads = |group: &GroupId| {
             self.0.local.with_replica(*group, |it| it.status().role) == Some(Role::Leader)
@@ -235,7 +236,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Stops the node; [`crate::Running`] then ends.
     pub async fn stop(&self) {
         // A closed channel means that the node has already stopped.
-        let _ = self.0.inputs.send(Input::Stop(None)).await;
+        let _ = self.0.inputs.send(Input::Stop).await;
     }
 
     /// Returns once the node has stopped. Background tasks select on this.

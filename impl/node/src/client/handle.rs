@@ -1,10 +1,8 @@
 //! The handle through which a server sends requests to a group.
 
 use crate::input::{Asked, Input, Request};
-use crate::limits::HAND_OVER_MAX;
 use crate::local::Statuses;
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
-use crate::system::paced_timeout;
 use ringleader_core::group::Change;
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::ReplicaSet;
@@ -89,23 +87,6 @@ impl Handle {
     /// time. Dropping the future does not cancel the change.
     pub async fn change(&self, change: Change) -> ChangeOutcome {
         self.route.change(change).await
-    }
-
-    /// Transfers leadership to another replica if this one is the leader, so that clients need not
-    /// wait for an election when the node stops. Returns once this node is not the leader, if no
-    /// peer can take over, or after [`crate::limits::HAND_OVER_MAX`].
-    pub async fn hand_over(&self) {
-        // The result does not matter, because the caller stops the node in any case.
-        let _ =
-            paced_timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
-    }
-
-    /// Stops the local replica of a home group. Once the replicas of all home groups have stopped,
-    /// the node stops and [`crate::Running`] ends. On any other group, this call stops the node
-    /// immediately.
-    pub async fn stop(&self) {
-        // A closed channel means that the node has already stopped.
-        let _ = self.route.inputs.send(Input::Stop(Some(self.route.group))).await;
     }
 }
 

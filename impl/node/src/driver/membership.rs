@@ -87,9 +87,7 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         let number = self.requests.next();
         self.changes.replies.insert(number, reply);
-        if self.local.is_stopped(group)
-            || !self.step(|host, now| host.request(now, group, event(RequestId(number))))?
-        {
+        if !self.step(|host, now| host.request(now, group, event(RequestId(number))))? {
             self.changes.ended(number, ReplicaOutcome::NotLeader { leader: None });
         }
         Ok(())

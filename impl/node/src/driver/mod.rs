@@ -271,12 +271,10 @@ impl<S: ReplicatedState> Driver<S> {
             self.take_completions(done)?;
             let is_stalled = is_stalled && self.is_backlogged();
             for input in batch.drain(..) {
-                if let Input::Stop(group) = input {
-                    if self.stop(group) {
-                        return Ok(());
-                    }
-                } else if let Some(input) = if is_stalled { turn_away(input) } else { Some(input) }
-                {
+                if matches!(input, Input::Stop) {
+                    return Ok(());
+                }
+                if let Some(input) = if is_stalled { turn_away(input) } else { Some(input) } {
                     self.on_input(input)?;
                 }
             }
@@ -354,22 +352,8 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    /// Stops one home replica, or all replicas. Returns whether the node is to stop.
-    fn stop(&self, group: Option<GroupId>) -> bool {
-        let Some(group) = group.filter(|&it| self.local.is_home(it)) else { return true };
-        self.local.stop(group);
-        let runs = |host: &Host<S>| {
-            let mut homes = host.groups().take_while(|&it| self.local.is_home(it));
-            homes.any(|it| !self.local.is_stopped(it))
-        };
-        self.local.with_host(runs) != Some(true)
-    }
-
     fn on_input(&mut self, input: Input) -> Result<(), NodeError> {
         match input {
-            Input::Request { request, reply } if self.local.is_stopped(request.group) => {
-                reply.send(Outcome::Refused(RefusedBecause::Stopping));
-            }
             Input::Request { request, reply } => match failpoints::choose(&request) {
                 None => self.open(request, reply)?,
                 Some(failpoint) => self.open_with(failpoint, request, reply)?,
@@ -410,7 +394,7 @@ impl<S: ReplicatedState> Driver<S> {
             Input::Recreate { group, version } => {
                 self.step(|host, now| host.recreate(now, group, version))?;
             }
-            Input::Stop(_) => unreachable!("the loop handles it"),
+            Input::Stop => unreachable!("the loop handles it"),
         }
         Ok(())
     }
@@ -428,8 +412,7 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         match frame {
             Arrived::Packet(packet) => self.on_packet(from, packet)?,
-            Arrived::Plain(group, _)
-                if !self.local.is_home(group) || self.local.is_stopped(group) => {}
+            Arrived::Plain(group, _) if !self.local.is_home(group) => {}
             Arrived::Plain(group, Frame::Message(message)) => {
                 if let (Some(sender), Some(own)) =
                     (from.configured(), self.network.id().configured())
@@ -500,7 +483,7 @@ impl<S: ReplicatedState> Driver<S> {
         for action in actions.drain(..) {
             match action {
                 HostAction::Send { packet: Packet::Raft(envelope, _), .. }
-                    if self.local.is_stopped(envelope.group) || self.gives_way(envelope.group) => {}
+                    if self.gives_way(envelope.group) => {}
                 HostAction::Send { to, packet } => {
                     if let Some(system) = system::simulated() {
                         system.observe(to, &packet);

@@ -118,6 +118,13 @@ impl From<Hello> for Dialer {
 /// below it.
 pub(crate) const FIRST_CLIENT: NodeId = NodeId(1 << 63);
 
+/// The id in the handshake of an empty node that waits for a cluster to be founded. A node that has
+/// a store refuses a greeting that is not addressed to its own id.
+pub(crate) const WAITING: NodeId = NodeId(FIRST_CLIENT.0 - 1);
+
+/// The id in the handshake of the process that asks the waiting nodes to found a cluster.
+pub(crate) const INITIATOR: NodeId = NodeId(FIRST_CLIENT.0 - 2);
+
 impl Peers {
     fn tls(&self) -> Option<PeerTls> {
         self.cluster.as_ref().and_then(Cluster::tls).or_else(|| self.tls.clone())

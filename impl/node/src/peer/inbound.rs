@@ -1,10 +1,10 @@
 //! The listener on the peer port, and the connections that it accepts.
 
+use super::INITIATOR;
 use super::handshake::{Accepted, Dialer, Established, HandshakeError};
 use super::network::Network;
 use super::receive::{Closed, Receiver, Sender};
 use super::transport::Connection;
-use crate::founding::INITIATOR;
 use crate::input::Input;
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
 use crate::system::{Listener, Stream};

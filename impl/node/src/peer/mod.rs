@@ -26,7 +26,7 @@ mod transport;
 pub(crate) use addresses::Addresses;
 pub use cluster::Cluster;
 pub(crate) use discovery::discover;
-pub(crate) use handshake::{FIRST_CLIENT, HandshakeError, Peers};
+pub(crate) use handshake::{FIRST_CLIENT, HandshakeError, INITIATOR, Peers, WAITING};
 pub(crate) use inbound::{Asker, Inbound};
 pub(crate) use network::Network;
 pub(crate) use note::{Note, unwrap};

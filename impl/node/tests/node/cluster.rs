@@ -17,8 +17,7 @@ use ringleader_core::machine::Effect;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_node::limits::LOG_BACKLOG_BYTES_MAX;
 use ringleader_node::{
-    Cluster, Handle, Hosted, NodeError, NodeOptions, Options, Outcome, Pipe, Reader,
-    RefusedBecause, Running,
+    Cluster, Handle, Hosted, NodeError, NodeOptions, Options, Outcome, Pipe, Reader, RefusedBecause,
 };
 use ringleader_replica::flight::retell;
 use ringleader_replica::host::States;
@@ -86,7 +85,20 @@ struct Group {
 struct Node {
     handle: Handle,
     reader: Reader<List>,
+    process: Process,
+}
+
+/// A running node with all of its replicas.
+struct Process {
+    node: ringleader_node::Node<List>,
     running: JoinHandle<Result<(), NodeError>>,
+}
+
+impl Process {
+    async fn stop(self) {
+        self.node.stop().await;
+        self.running.await.unwrap().unwrap();
+    }
 }
 
 impl Group {
@@ -146,10 +158,9 @@ impl Group {
 
     /// Starts a node from the contents of its disk.
     async fn start(&mut self, id: ReplicaId) -> Node {
-        let (mut nodes, running) = self.start_several(id, 1).await;
+        let (mut nodes, process) = self.start_several(id, 1).await;
         let (handle, reader) = nodes.remove(0);
-        let running = tokio::task::spawn_local(running);
-        Node { handle, reader, running }
+        Node { handle, reader, process }
     }
 
     /// Starts a node that has a replica in each of `groups` groups.
@@ -157,7 +168,7 @@ impl Group {
         &mut self,
         id: ReplicaId,
         groups: usize,
-    ) -> (Vec<(Handle, Reader<List>)>, Running) {
+    ) -> (Vec<(Handle, Reader<List>)>, Process) {
         let listener = match self.listeners.remove(&id) {
             Some(listener) => listener,
             None => TcpListener::bind(&self.addresses[&id]).await.unwrap(),
@@ -183,14 +194,14 @@ impl Group {
         let (node, running) =
             ringleader_node::Node::start(options, wal, &recovered, states, listener).unwrap();
         let replicas = node.groups().into_iter().map(|group| node.group(group, &[]));
-        (replicas.map(|Hosted { handle, reader }| (handle, reader)).collect(), running)
+        let replicas = replicas.map(|Hosted { handle, reader }| (handle, reader)).collect();
+        (replicas, Process { node, running: tokio::task::spawn_local(running) })
     }
 }
 
 impl Node {
     async fn stop(self) {
-        self.handle.stop().await;
-        self.running.await.unwrap().unwrap();
+        self.process.stop().await;
     }
 
     /// Retries a write until it succeeds. Earlier attempts with an unknown outcome may have added
@@ -332,7 +343,7 @@ fn a_follower_catches_up_on_more_entries_than_a_segment_holds() {
         let _nodes = [group.start(ReplicaId(0)).await, group.start(ReplicaId(1)).await];
         let late = group.start(ReplicaId(2)).await;
         while late.reader.read_eventual(length) < Some(50) {
-            assert!(!late.running.is_finished(), "the follower has stopped");
+            assert!(!late.process.running.is_finished(), "the follower has stopped");
             tokio::task::yield_now().await;
         }
     });
@@ -354,7 +365,7 @@ fn a_leader_that_hands_over_leaves_no_request_without_an_answer() {
             asking(async move { handle.write(append(value)).await })
         };
         let writes: Vec<_> = (1..50).map(write).collect();
-        handle.hand_over().await;
+        nodes[leader].process.node.hand_over().await;
         assert!(!leads(&nodes[leader]));
         for write in writes {
             assert!(matches!(write.await.unwrap(), Outcome::Done(_)));
@@ -362,7 +373,7 @@ fn a_leader_that_hands_over_leaves_no_request_without_an_answer() {
         assert!(nodes[leader].length().await >= 50);
         assert_eq!(handle.status().term, Term(term.0 + 1));
         // A hand-over on a node that is not the leader does nothing.
-        handle.hand_over().await;
+        nodes[leader].process.node.hand_over().await;
         assert_eq!(handle.status().term, Term(term.0 + 1));
     });
 }
@@ -400,8 +411,8 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
         for _ in 0..2 {
             let mut nodes = Vec::new();
             for id in (0..REPLICAS).map(ReplicaId) {
-                let (replicas, running) = group.start_several(id, GROUPS).await;
-                nodes.push((replicas, tokio::task::spawn_local(running)));
+                let (replicas, process) = group.start_several(id, GROUPS).await;
+                nodes.push((replicas, process));
             }
             for (number, before) in before.iter_mut().enumerate() {
                 // Write `number + 1` more values to this group through each node.
@@ -429,11 +440,8 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
                     *before = length;
                 }
             }
-            for (replicas, running) in nodes {
-                for (handle, _) in replicas {
-                    handle.stop().await;
-                }
-                running.await.unwrap().unwrap();
+            for (_, process) in nodes {
+                process.stop().await;
             }
         }
     });
@@ -447,23 +455,16 @@ fn a_node_with_fixed_states_runs_more_than_64_groups() {
         let mut group = Group::new(Duration::from_millis(500)).await;
         let mut nodes = Vec::new();
         for id in (0..REPLICAS).map(ReplicaId) {
-            let (replicas, running) = group.start_several(id, 130).await;
-            nodes.push((replicas, tokio::task::spawn_local(running)));
+            let (replicas, process) = group.start_several(id, 130).await;
+            nodes.push((replicas, process));
         }
         for number in [64, 65, 129] {
             for (replicas, _) in &nodes {
                 while !matches!(replicas[number].0.write(append(7)).await, Outcome::Done(_)) {}
             }
         }
-        for (replicas, running) in nodes {
-            replicas[64].0.stop().await;
-            let refused = replicas[64].0.write(append(7)).await;
-            assert_eq!(refused, Outcome::Refused(RefusedBecause::Stopping));
-            assert!(!running.is_finished());
-            for (handle, _) in replicas {
-                handle.stop().await;
-            }
-            running.await.unwrap().unwrap();
+        for (_, process) in nodes {
+            process.stop().await;
         }
     });
 }
@@ -477,8 +478,8 @@ fn the_shared_log_is_trimmed_although_one_group_hardly_writes() {
         group.trim = Trim::BelowEveryCheckpoint;
         let mut nodes = Vec::new();
         for id in (0..REPLICAS).map(ReplicaId) {
-            let (replicas, running) = group.start_several(id, 2).await;
-            nodes.push((replicas, tokio::task::spawn_local(running)));
+            let (replicas, process) = group.start_several(id, 2).await;
+            nodes.push((replicas, process));
         }
         let write = async |number: usize| {
             let (handle, _) = &nodes[0].0[number];
@@ -527,7 +528,7 @@ fn a_failed_write_ends_the_node_and_acknowledges_nothing() {
         node.write(1).await;
         disk.fail_at(Fault::Operation(disk.operations()));
         assert_eq!(node.handle.write(append(2)).await, Outcome::Unknown);
-        let ended = node.running.await.unwrap();
+        let ended = node.process.running.await.unwrap();
         assert!(matches!(ended, Err(NodeError::Write(_))), "{ended:?}");
         let stopping = Outcome::Refused(RefusedBecause::Stopping);
         assert_eq!(node.handle.write(append(3)).await, stopping);
@@ -704,9 +705,9 @@ fn a_halted_group_and_an_unknown_one_leave_the_others_running() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(Duration::from_mins(1)).await;
         let listener = group.listeners.remove(&ReplicaId(1)).unwrap();
-        let (replicas, running) = group.start_several(ReplicaId(0), 2).await;
+        let (replicas, process) = group.start_several(ReplicaId(0), 2).await;
         let [(handle, reader), (other, _)] = replicas.try_into().unwrap();
-        let node = Node { handle, reader, running: tokio::task::spawn_local(running) };
+        let node = Node { handle, reader, process };
         let mut puppet = Puppet::lead(&group, &listener, &node).await;
         let prev = LogEnd::default();
         // The second append contradicts the first, which is committed.
