@@ -45,7 +45,7 @@ pub struct Client {
 }
 
 /// An answer as it arrived.
-pub(crate) struct Answer {
+pub(crate) struct HttpResponse {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
     pub(crate) token: Option<HeaderValue>,
@@ -221,7 +221,7 @@ impl Client {
     pub(crate) async fn exchange(
         &mut self,
         request: Request<Full<Bytes>>,
-    ) -> Result<Answer, NoAnswer> {
+    ) -> Result<HttpResponse, NoAnswer> {
         let deadline = Instant::now() + self.timeout;
         let mut connection = self.connected(deadline).await?;
         let sent = tokio::time::timeout_at(deadline, send(&mut connection, request)).await;
@@ -263,11 +263,13 @@ async fn connect(node: SocketAddr) -> Result<Connection, Box<dyn std::error::Err
 async fn send(
     connection: &mut Connection,
     request: Request<Full<Bytes>>,
-) -> Result<Answer, NoAnswer> {
+) -> Result<HttpResponse, NoAnswer> {
     match connection.send(request, ANSWER_LENGTH_MAX).await.map(hyper::Response::into_parts) {
-        Ok((head, body)) => {
-            Ok(Answer { status: head.status, body, token: head.headers.get(SESSION).cloned() })
-        }
+        Ok((head, body)) => Ok(HttpResponse {
+            status: head.status,
+            body,
+            token: head.headers.get(SESSION).cloned(),
+        }),
         Err(failure) if failure.may_be_sent => Err(NoAnswer::Lost(Reason::new("broken", failure))),
         // The node had closed an idle connection.
         Err(failure) => Err(NoAnswer::NotSent(Reason::new("not sent", failure))),
@@ -287,7 +289,7 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {
 }
 
 /// Classifies a complete answer. Only a 4xx status guarantees that the request had no effect.
-pub(crate) fn judge(answer: &Answer) -> Outcome<Bytes> {
+pub(crate) fn judge(answer: &HttpResponse) -> Outcome<Bytes> {
     if answer.status == StatusCode::OK {
         return Outcome::Ok(answer.body.clone());
     }

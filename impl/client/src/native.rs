@@ -25,7 +25,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::access::{Access, Identity};
-use crate::connection::{Answer, judge, parsed};
+use crate::connection::{HttpResponse, judge, parsed};
 use crate::outcome::{Outcome, Reason};
 use crate::session::Session;
 
@@ -259,7 +259,7 @@ impl Native {
             Ok(Ok(NativeAnswer::Failed { status, body })) => {
                 let status = StatusCode::from_u16(status);
                 let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                let judged = judge(&Answer { status, body: body.into(), token: None });
+                let judged = judge(&HttpResponse { status, body: body.into(), token: None });
                 // Over HTTP a 503 may come from a proxy, so its outcome is unknown. A native
                 // connection has no proxy, so the node itself has refused the request.
                 if let (StatusCode::SERVICE_UNAVAILABLE, Outcome::Unknown(reason)) =

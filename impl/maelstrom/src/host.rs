@@ -4,7 +4,7 @@
 //! A driver with a real disk must instead report [`Input::Persisted`] when the sync returns, and
 //! until then hold back every effect whose `after` names that I/O or a later one.
 
-use crate::store::{Answer, Command, Store};
+use crate::store::{Command, Store, WriteResult};
 use ringleader_core::group::{
     self, AnnounceCommit, Ask, AtElection, Config, Entry, Group, Message, Payload, Request, Timer,
     Timing, Told, Trim, Write,
@@ -22,7 +22,7 @@ pub(crate) enum Action {
     /// Send this message over the network.
     Send { to: ReplicaId, message: Message<Command> },
     /// The store has applied a write.
-    Written { id: RequestId, answer: Answer },
+    Written { id: RequestId, answer: WriteResult },
     /// A read may be answered from the store as it is now.
     Readable { id: RequestId },
     /// A request has ended without reaching the store.

@@ -4,7 +4,7 @@
 //! retried, because it may have taken effect. The client times out instead.
 
 use crate::host::{Action, Host};
-use crate::store::{Answer, Command};
+use crate::store::{Command, WriteResult};
 use ringleader_core::group::{self, Message, Request};
 use ringleader_core::ids::{ReplicaId, RequestId};
 use serde::{Deserialize, Serialize};
@@ -216,12 +216,14 @@ impl Node {
         }
     }
 
-    fn written(&mut self, id: RequestId, answer: &Answer, outbox: &mut Vec<Envelope>) {
+    fn written(&mut self, id: RequestId, answer: &WriteResult, outbox: &mut Vec<Envelope>) {
         let Some(open) = self.open.remove(&id) else { return };
         match answer {
-            Answer::Done => self.reply(&open, json!({"type": open.done}), outbox),
-            Answer::Missing => self.refuse(&open, code::NO_KEY, "there is no such key", outbox),
-            Answer::Differs(found) => {
+            WriteResult::Done => self.reply(&open, json!({"type": open.done}), outbox),
+            WriteResult::Missing => {
+                self.refuse(&open, code::NO_KEY, "there is no such key", outbox);
+            }
+            WriteResult::Differs(found) => {
                 let text = format!("the current value is {found}");
                 self.refuse(&open, code::PRECONDITION_FAILED, &text, outbox);
             }

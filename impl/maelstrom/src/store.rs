@@ -14,7 +14,7 @@ pub(crate) enum Command {
 
 /// The result of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum WriteResult {
     Done,
     /// The key has no value.
     Missing,
@@ -36,19 +36,19 @@ impl Store {
 
 impl StateMachine for Store {
     type Command = Command;
-    type Answer = Answer;
+    type Answer = WriteResult;
 
-    fn apply(&mut self, _: LogIndex, command: &Command) -> Answer {
+    fn apply(&mut self, _: LogIndex, command: &Command) -> WriteResult {
         let (key, value) = match command {
             Command::Write { key, value } => (key, value),
             Command::Swap { key, from, to, create } => match self.values.get(key) {
-                None if !create => return Answer::Missing,
-                Some(found) if found != from => return Answer::Differs(found.clone()),
+                None if !create => return WriteResult::Missing,
+                Some(found) if found != from => return WriteResult::Differs(found.clone()),
                 None | Some(_) => (key, to),
             },
         };
         self.values.insert(key.clone(), value.clone());
-        Answer::Done
+        WriteResult::Done
     }
 }
 
@@ -65,10 +65,10 @@ mod tests {
         let write = Command::Write { key: "k".into(), value: "1".into() };
         let mut store = Store::default();
         let mut apply = |command: &Command| store.apply(LogIndex(1), command);
-        assert_eq!(apply(&swap("1", false)), Answer::Missing);
-        assert_eq!(apply(&write), Answer::Done);
-        assert_eq!(apply(&swap("3", true)), Answer::Differs("1".into()));
-        assert_eq!(apply(&swap("1", false)), Answer::Done);
+        assert_eq!(apply(&swap("1", false)), WriteResult::Missing);
+        assert_eq!(apply(&write), WriteResult::Done);
+        assert_eq!(apply(&swap("3", true)), WriteResult::Differs("1".into()));
+        assert_eq!(apply(&swap("1", false)), WriteResult::Done);
         assert_eq!(store.get("k"), Some(&"2".to_owned()));
     }
 }

@@ -11,7 +11,7 @@ use super::claims::{Claim, read_price, tokens};
 use super::leases::Slot;
 use super::{Access, Admission};
 use ringleader_api::throttling::{Limit, Throttled};
-use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Place, Request};
 use ringleader_cluster::clock::unix_ms;
 use ringleader_cluster::router::Router;
 use ringleader_cluster::service::{Service, Stored};
@@ -74,7 +74,7 @@ pub async fn execute(
     service: &Service,
     router: &Router,
     request: Request,
-) -> Result<Answer, ApiError> {
+) -> Result<ApiAnswer, ApiError> {
     match admission {
         Some(admission) => Box::pin(admission.execute(router, request)).await,
         None => service.execute_through(router, request).await,
@@ -88,7 +88,7 @@ impl Admission {
         self: &Rc<Self>,
         router: &Router,
         request: Request,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let claims = match request {
             Request::BatchGetItem(batch) => return Box::pin(self.batch_get(router, batch)).await,
             Request::BatchWriteItem(batch) => {
@@ -204,7 +204,7 @@ impl Admission {
         router: &Router,
         mut request: Request,
         claims: &[Claim],
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let wanted =
             request.capacity_mut().map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
         debug_assert!(wanted.is_some(), "an admitted request would report no cost");
@@ -308,7 +308,7 @@ impl Admission {
         Ok(Some(tables))
     }
 
-    async fn batch_write(self: &Rc<Self>, mut batch: BatchWrite) -> Result<Answer, ApiError> {
+    async fn batch_write(self: &Rc<Self>, mut batch: BatchWrite) -> Result<ApiAnswer, ApiError> {
         let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
         let valid = check_batch(&batch, |name| {
             let table = tables.get(name).ok_or_else(|| Refusal::TableNotFound(name.clone()))?;
@@ -335,7 +335,7 @@ impl Admission {
         }
         let mut answer =
             self.run(&self.service.router, Request::BatchWriteItem(batch), &claims).await?;
-        if let Answer::BatchWriteItem { unprocessed, .. } = &mut answer {
+        if let ApiAnswer::BatchWriteItem { unprocessed, .. } = &mut answer {
             for (name, writes) in left {
                 unprocessed.entry(name).or_default().extend(writes);
             }
@@ -347,7 +347,7 @@ impl Admission {
         self: &Rc<Self>,
         router: &Router,
         mut batch: BatchGet,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
         let is_valid = |(name, wanted): (&TableName, &KeysAndAttributes)| {
             let schema = &tables.get(name)?.description.definition.key_schema;
@@ -374,7 +374,7 @@ impl Admission {
             return Err(error_of(denials));
         }
         let mut answer = self.run(router, Request::BatchGetItem(batch), &claims).await?;
-        if let Answer::BatchGetItem { found, unprocessed, .. } = &mut answer {
+        if let ApiAnswer::BatchGetItem { found, unprocessed, .. } = &mut answer {
             for (name, mut wanted) in left {
                 found.entry(name.clone()).or_default();
                 wanted.keys.extend(unprocessed.remove(&name).into_iter().flat_map(|it| it.keys));
@@ -388,21 +388,23 @@ impl Admission {
 /// Returns the consumed capacity that an answer reports, and leaves in the answer only the part
 /// that the client asked for.
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers have no accounts")]
-fn accounts_of(answer: &mut Answer, wanted: ReturnCapacity) -> Vec<Consumed> {
+fn accounts_of(answer: &mut ApiAnswer, wanted: ReturnCapacity) -> Vec<Consumed> {
     let shown = |all: &[Consumed]| -> Vec<Consumed> {
         let by_index = wanted == ReturnCapacity::Indexes;
         let all = all.iter().filter(|_| wanted != ReturnCapacity::None);
         all.map(|it| Consumed { by_index, ..it.clone() }).collect()
     };
     let one = match answer {
-        Answer::PutItem(it) | Answer::UpdateItem(it) | Answer::DeleteItem(it) => &mut it.consumed,
-        Answer::GetItem { consumed, .. }
-        | Answer::Query { consumed, .. }
-        | Answer::Scan { consumed, .. } => consumed,
-        Answer::BatchGetItem { consumed, .. }
-        | Answer::BatchWriteItem { consumed, .. }
-        | Answer::TransactGetItems { consumed, .. }
-        | Answer::TransactWriteItems { consumed, .. } => {
+        ApiAnswer::PutItem(it) | ApiAnswer::UpdateItem(it) | ApiAnswer::DeleteItem(it) => {
+            &mut it.consumed
+        }
+        ApiAnswer::GetItem { consumed, .. }
+        | ApiAnswer::Query { consumed, .. }
+        | ApiAnswer::Scan { consumed, .. } => consumed,
+        ApiAnswer::BatchGetItem { consumed, .. }
+        | ApiAnswer::BatchWriteItem { consumed, .. }
+        | ApiAnswer::TransactGetItems { consumed, .. }
+        | ApiAnswer::TransactWriteItems { consumed, .. } => {
             let kept = shown(consumed);
             return std::mem::replace(consumed, kept);
         }

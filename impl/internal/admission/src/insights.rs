@@ -6,7 +6,7 @@ use super::Admission;
 use super::report::TrafficReport;
 use super::scaling::check_tags;
 use ringleader_api::insights::{InsightsAction, InsightsRequest};
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Request};
 use ringleader_cluster::clock::unix_ms;
 use ringleader_item::{IndexName, TableDefinition, TableName, TagTable, UntagTable};
 use serde_json::{Value, json};
@@ -37,7 +37,7 @@ fn summary(table: &TableName, index: Option<&str>, status: &str, mode: Option<&s
 
 impl Admission {
     /// Executes a request on tags: checks scaling policies, and hides the tags of this module.
-    pub(super) async fn on_tags(&self, mut request: Request) -> Result<Answer, ApiError> {
+    pub(super) async fn on_tags(&self, mut request: Request) -> Result<ApiAnswer, ApiError> {
         if let Request::TagResource(tag) = &request {
             check_tags(&tag.tags)?;
             return self.change_tags(&tag.table.clone(), request).await;
@@ -46,7 +46,7 @@ impl Admission {
             return self.change_tags(&untag.table.clone(), request).await;
         }
         let mut answer = self.service.execute(request).await?;
-        if let Answer::ListTagsOfResource(tags) = &mut answer {
+        if let ApiAnswer::ListTagsOfResource(tags) = &mut answer {
             tags.retain(|key, _| !key.starts_with(TAG_PREFIX));
         }
         Ok(answer)

@@ -2,7 +2,7 @@
 
 use super::Admission;
 use super::catalog::Partition;
-use ringleader_api::{Answer, ApiError, Request};
+use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::router::Consistency;
 use ringleader_item::{
     IndexName, ListTables, TableChange, TableDefinition, TableDetails, TableName, TableOptions,
@@ -65,7 +65,7 @@ impl Admission {
         &self,
         name: &TableName,
         request: Request,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let answer = Box::pin(self.service.execute(request)).await;
         self.announce_change(name);
         answer
@@ -96,7 +96,7 @@ impl Admission {
 
     pub(super) async fn table_names(&self) -> Result<Vec<TableName>, ApiError> {
         let (mut all, mut start) = (Vec::new(), None);
-        while let Answer::ListTables { names, last } =
+        while let ApiAnswer::ListTables { names, last } =
             self.service.list_tables(ListTables { start, limit: PAGE_LENGTH }).await?
         {
             all.extend(names);

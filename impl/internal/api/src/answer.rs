@@ -39,7 +39,7 @@ pub type Collections = BTreeMap<TableName, Vec<ItemCollection>>;
 /// A successful answer. Those that describe a table are encoded by [`encode_table`] and
 /// [`encode_changed_table`] instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ApiAnswer {
     /// The tables.
     ListTables {
         /// The table names, in order.
@@ -126,7 +126,7 @@ pub enum Answer {
     DescribeEndpoints(String),
 }
 
-impl Answer {
+impl ApiAnswer {
     /// Encodes the body of the response.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
@@ -196,7 +196,7 @@ pub fn encode_changed_table(table: &TableDetails, place: &Place, now_unix_ms: u6
 }
 
 /// Encodes the response to a `GetItem` for the whole item and nothing else, directly from the
-/// item's stored bytes. This is a faster way to get the output of [`Answer::GetItem`]. Returns
+/// item's stored bytes. This is a faster way to get the output of [`ApiAnswer::GetItem`]. Returns
 /// `None` if the bytes are not a valid item.
 #[must_use]
 pub fn encode_stored(stored: Option<&[u8]>) -> Option<Vec<u8>> {

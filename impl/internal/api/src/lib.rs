@@ -1,5 +1,5 @@
 //! The `DynamoDB` API as a pure translation layer. It turns the bytes of a request into a typed
-//! [`Call`], and a typed [`Answer`] or [`ApiError`] into bytes. It uses no I/O, no table and no
+//! [`Call`], and a typed [`ApiAnswer`] or [`ApiError`] into bytes. It uses no I/O, no table and no
 //! clock.
 //!
 //! Checks run in the same order as in `DynamoDB`: the JSON syntax, the operation's name, the JSON
@@ -71,7 +71,7 @@ pub mod throttling;
 mod value;
 mod wording;
 
-pub use answer::{Answer, Place, Written};
+pub use answer::{ApiAnswer, Place, Written};
 pub use call::{Call, Wording, parse_call};
 pub use error::{ApiError, ErrorKind};
 pub use features::FeatureRequest;

@@ -29,7 +29,7 @@ mod select;
 mod syntax;
 mod write;
 
-use crate::{Answer, ApiError, Request};
+use crate::{ApiAnswer, ApiError, Request};
 use ringleader_item::{IndexName, ReturnCapacity, ReturnOld, TableDetails, TableName};
 use syntax::{Statement, Verb};
 
@@ -44,7 +44,7 @@ pub trait Backend {
     ) -> impl Future<Output = Result<TableDetails, ApiError>>;
 
     /// Executes an operation on items.
-    fn execute(&self, request: Request) -> impl Future<Output = Result<Answer, ApiError>>;
+    fn execute(&self, request: Request) -> impl Future<Output = Result<ApiAnswer, ApiError>>;
 
     /// Executes the read for one or more `SELECT` statements. The request asks for whole items, so
     /// `named` lists the attributes that each statement actually uses.
@@ -52,7 +52,7 @@ pub trait Backend {
         &self,
         request: Request,
         _named: &[Named],
-    ) -> impl Future<Output = Result<Answer, ApiError>> {
+    ) -> impl Future<Output = Result<ApiAnswer, ApiError>> {
         self.execute(request)
     }
 

@@ -14,7 +14,7 @@ use ringleader_archive::snapshot::Point;
 use ringleader_cluster::clock::has_expired;
 use ringleader_cluster::router::Consistency;
 use ringleader_item::TableId;
-use ringleader_table::backup::{Answer, Found, Operation, Read};
+use ringleader_table::backup::{BackupAnswer, Found, Operation, Read};
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -203,7 +203,7 @@ impl BackupCatalog {
         let revision = self.documents().revision;
         let answer =
             self.backups.write(BACKUP_CATALOG_GROUP, Operation::Store(revision, texts)).await;
-        if answer != Ok(Answer::Done) {
+        if answer != Ok(BackupAnswer::Done) {
             self.abandon();
             return Err(answer.err().unwrap_or_else(deposed));
         }

@@ -9,7 +9,7 @@ use ringleader_cluster::router::encoding::not_understood;
 use ringleader_cluster::router::{Consistency, Retries};
 use ringleader_item::{TableDetails, TableId, TableName};
 use ringleader_protocols::host::GroupId;
-use ringleader_table::backup::{Answer, Found, Operation, Read, Status};
+use ringleader_table::backup::{BackupAnswer, Found, Operation, Read, Status};
 use ringleader_table::request;
 use std::collections::BTreeMap;
 
@@ -39,12 +39,12 @@ impl Backups {
         &self,
         group: GroupId,
         operation: Operation,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<BackupAnswer, ApiError> {
         let mut retries = Retries::default();
         loop {
             let operation = request::Operation::Backup(operation.clone());
             match Box::pin(self.service.router.write_in(group, operation)).await? {
-                Some(request::Answer::Backup(answer)) => return Ok(answer),
+                Some(request::TableAnswer::Backup(answer)) => return Ok(answer),
                 Some(_) => return Err(ApiError::outcome_unknown()),
                 // The router reports a group that is not in its map as gone whenever the group has
                 // no leader, so retry.
@@ -84,7 +84,7 @@ impl Backups {
     /// Applies a command to a journal.
     pub(super) async fn change(&self, group: GroupId, operation: Operation) -> Visited {
         let answer = self.write(group, operation).await?;
-        Ok(if let Answer::Status(status) = answer { Some(status) } else { None })
+        Ok(if let BackupAnswer::Status(status) = answer { Some(status) } else { None })
     }
 
     /// Repeats a command that deletes journal records, until no record of the series is left below

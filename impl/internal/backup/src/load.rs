@@ -18,7 +18,7 @@ use ringleader_archive::manifest::Entry;
 use ringleader_archive::snapshot::weight;
 use ringleader_cluster::router::{Consistency, Key, Retries, Target};
 use ringleader_protocols::host::GroupId;
-use ringleader_table::backup::{Answer, Operation};
+use ringleader_table::backup::{BackupAnswer, Operation};
 use ringleader_table::partition::token_of;
 use ringleader_table::request;
 use std::collections::BTreeMap;
@@ -178,8 +178,10 @@ impl Coordinator {
                 batch.iter().map(|it| it.1.clone()).collect(),
             );
             match Box::pin(router.write_in(group, request::Operation::Backup(load))).await? {
-                Some(request::Answer::Backup(Answer::Done)) => return Ok(()),
-                Some(request::Answer::Backup(Answer::Loaded(count))) => batch = &batch[count..],
+                Some(request::TableAnswer::Backup(BackupAnswer::Done)) => return Ok(()),
+                Some(request::TableAnswer::Backup(BackupAnswer::Loaded(count))) => {
+                    batch = &batch[count..];
+                }
                 Some(_) => break router.forget(name),
                 None => break,
             }

@@ -5,7 +5,7 @@ use super::fill::Wanted;
 use super::read::shown;
 use futures_util::future::join_all;
 use ringleader_access::Caller;
-use ringleader_api::{Answer, ApiError, Request};
+use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::service::add_up;
 use ringleader_item::limits::BATCH_GET_SIZE_MAX;
 use ringleader_item::{BatchGet, Item, KeysAndAttributes};
@@ -21,7 +21,7 @@ impl Cache {
         self: &Rc<Self>,
         batch: BatchGet,
         caller: &Caller,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let Some(mut left) = self.wanted_items(&batch, caller) else {
             return self.bypass(Request::BatchGetItem(batch), caller).await;
         };
@@ -75,7 +75,7 @@ impl Cache {
                 || KeysAndAttributes { keys: Vec::new(), ..batch.tables[table].clone() };
             unprocessed.entry(table.clone()).or_insert_with(without_keys).keys.push(key.clone());
         }
-        Ok(Answer::BatchGetItem {
+        Ok(ApiAnswer::BatchGetItem {
             found,
             unprocessed,
             consumed: sums.into_values().collect(),

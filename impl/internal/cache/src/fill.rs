@@ -4,7 +4,7 @@ use super::Cache;
 use super::store::{Content, Key, Value};
 use futures_util::FutureExt as _;
 use futures_util::future::{Shared, WeakShared};
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Request};
 use ringleader_cluster::router::Tracker;
 use ringleader_cluster::router::encoding::not_understood;
 use ringleader_item::{Consumed, TableName};
@@ -144,8 +144,8 @@ impl Cache {
         // Store a clone. Unlike the original, it has no spare allocated memory that the entry's
         // size would fail to count.
         let (content, consumed) = match &answer {
-            Answer::GetItem { item, consumed } => (Content::Item(item.clone()), consumed),
-            Answer::Query { page, consumed } => (Content::Page(page.clone()), consumed),
+            ApiAnswer::GetItem { item, consumed } => (Content::Item(item.clone()), consumed),
+            ApiAnswer::Query { page, consumed } => (Content::Page(page.clone()), consumed),
             _ => return Err(not_understood()),
         };
         let position = tracker.seen().parts().0.first().copied();

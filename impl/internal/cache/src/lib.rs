@@ -35,7 +35,7 @@ mod write;
 use fill::Fill;
 use ringleader_access::Caller;
 use ringleader_admission::{self as admission, Admission};
-use ringleader_api::{Answer, ApiError, Request};
+use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::router::{NamedItem, Router, Tracker};
 use ringleader_cluster::service::Service;
 use ringleader_config::cache::Settings;
@@ -120,7 +120,7 @@ impl Cache {
         request: Request,
         caller: &Caller,
         items: &[NamedItem],
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         match request {
             Request::GetItem(get) if !get.consistent_read => self.get(get, caller).await,
             Request::Query(query) if !query.consistent_read => self.query(query, caller).await,
@@ -144,7 +144,7 @@ impl Cache {
 
     /// Executes a read without the cache. The read goes to the leaders, so that the client still
     /// sees its own writes.
-    async fn bypass(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
+    async fn bypass(&self, request: Request, caller: &Caller) -> Result<ApiAnswer, ApiError> {
         let tracker = Tracker::at_leaders();
         let answer = self.at_tables(&self.service.router.tracking(&tracker), request).await;
         if let Some(session) = &caller.session {
@@ -153,7 +153,7 @@ impl Cache {
         answer
     }
 
-    async fn at_tables(&self, router: &Router, request: Request) -> Result<Answer, ApiError> {
+    async fn at_tables(&self, router: &Router, request: Request) -> Result<ApiAnswer, ApiError> {
         Box::pin(admission::execute(self.admission.as_ref(), &self.service, router, request)).await
     }
 

@@ -5,7 +5,7 @@ use super::Cache;
 use super::fill::Wanted;
 use super::store::{Content, Kind};
 use ringleader_access::Caller;
-use ringleader_api::{Answer, ApiError, Request};
+use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::router::encoding::{self, not_understood};
 use ringleader_cluster::service::Stored;
 use ringleader_item::{
@@ -55,12 +55,12 @@ impl Cache {
         self: &Rc<Self>,
         get: Get,
         caller: &Caller,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let Some(wanted) = self.wanted_item(&get.table, &get.key, caller) else {
             return self.bypass(Request::GetItem(get), caller).await;
         };
         let (item, cost) = self.item(wanted, &get.key).await?;
-        Ok(Answer::GetItem {
+        Ok(ApiAnswer::GetItem {
             item: get.project(item),
             consumed: shown(&get.table, cost, get.capacity),
         })
@@ -98,7 +98,7 @@ impl Cache {
         self: &Rc<Self>,
         mut query: Query,
         caller: &Caller,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let capacity = std::mem::replace(&mut query.capacity, ReturnCapacity::Indexes);
         let Some(wanted) = self.wanted_page(&query, caller) else {
             return self.bypass(Request::Query(Query { capacity, ..query }), caller).await;
@@ -111,7 +111,7 @@ impl Cache {
             let parts = if is_global { &mut consumed.global } else { &mut consumed.local };
             parts.entry(index).or_default();
         }
-        Ok(Answer::Query { page: page.clone(), consumed })
+        Ok(ApiAnswer::Query { page: page.clone(), consumed })
     }
 
     fn wanted_page<'a>(&self, query: &'a Query, caller: &'a Caller) -> Option<Wanted<'a>> {

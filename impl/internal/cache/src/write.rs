@@ -3,7 +3,7 @@
 
 use super::Cache;
 use super::store::{Content, Key, Kind, Value};
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Request};
 use ringleader_cluster::router::NamedItem;
 use ringleader_item::{ReturnValues, TableName};
 use ringleader_protocols::cache::Claim;
@@ -64,7 +64,7 @@ impl Cache {
         &self,
         request: Request,
         items: &[NamedItem],
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let claims = items.iter().map(|it| (&it.table, self.claim(it)));
         let mut writing = Writing { cache: self, items: claims.collect(), stored: None };
         let (sent, returns_item) = match &request {
@@ -79,7 +79,7 @@ impl Cache {
             "the item of a single write would be stored under one of several keys"
         );
         match &answer {
-            Ok(Answer::UpdateItem(written)) if returns_item => {
+            Ok(ApiAnswer::UpdateItem(written)) if returns_item => {
                 writing.stored = written.attributes.clone().map(|it| Content::Item(Some(it)));
             }
             Ok(_) => writing.stored = sent,

@@ -3,7 +3,7 @@
 use super::Checker;
 use super::indexes::Index;
 use super::replicas::{Comparison, Holders, named};
-use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind};
 use ringleader_cluster::control::history::{Compared, Finding};
 use ringleader_cluster::router::Consistency;
 use ringleader_cluster::service::comparison::{Differences, Pace, unavailable};
@@ -166,7 +166,7 @@ impl Checker {
     ) -> Result<Vec<Step>, ApiError> {
         let (mut tables, mut after) = (Vec::from_iter(only.clone()), None);
         while only.is_none() {
-            let Answer::ListTables { names, last } =
+            let ApiAnswer::ListTables { names, last } =
                 self.service.list_tables(ListTables { start: after, limit: 100 }).await?
             else {
                 return Err(unavailable("an unexpected answer"));

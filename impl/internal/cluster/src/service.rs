@@ -22,7 +22,7 @@ use crate::router::encoding::not_understood;
 use crate::router::{Consistency, Key, Router, Target};
 use ring::digest::{SHA256, digest};
 use ringleader_api::answer::Written;
-use ringleader_api::{Answer, ApiError, Place, Request, Wording};
+use ringleader_api::{ApiAnswer, ApiError, Place, Request, Wording};
 use ringleader_config::ErrorWording;
 use ringleader_group_state::NodeState;
 use ringleader_item::{Consumed, Get, ItemCollection, TableName};
@@ -74,7 +74,7 @@ impl Service {
     }
 
     /// Executes a request whose answer is not a table description.
-    pub async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+    pub async fn execute(&self, request: Request) -> Result<ApiAnswer, ApiError> {
         self.execute_through(&self.router, request).await
     }
 
@@ -84,18 +84,20 @@ impl Service {
         &self,
         router: &Router,
         request: Request,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         if ringleader_system::loses(ringleader_system::Hint::Map) {
             self.router.forget_all();
         }
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
-            Request::PutItem(put) => Answer::PutItem(self.write_item(Operation::Put(put)).await?),
+            Request::PutItem(put) => {
+                ApiAnswer::PutItem(self.write_item(Operation::Put(put)).await?)
+            }
             Request::UpdateItem(update) => {
-                Answer::UpdateItem(self.write_item(Operation::Update(update)).await?)
+                ApiAnswer::UpdateItem(self.write_item(Operation::Update(update)).await?)
             }
             Request::DeleteItem(delete) => {
-                Answer::DeleteItem(self.write_item(Operation::Delete(delete)).await?)
+                ApiAnswer::DeleteItem(self.write_item(Operation::Delete(delete)).await?)
             }
             Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
@@ -104,11 +106,11 @@ impl Service {
                 if is_past_end {
                     return Err(Refusal::Read(ReadError::StartOutside).into());
                 }
-                Answer::Query { page, consumed }
+                ApiAnswer::Query { page, consumed }
             }
             Request::Scan(scan) => {
                 let (page, consumed) = Box::pin(pages::scan(router, scan)).await?;
-                Answer::Scan { page, consumed }
+                ApiAnswer::Scan { page, consumed }
             }
             Request::BatchGetItem(batch) => Box::pin(self.batch_get(router, batch)).await?,
             Request::BatchWriteItem(batch) => Box::pin(self.write_batch(batch)).await?,
@@ -118,30 +120,30 @@ impl Service {
             Request::TagResource(tag) => {
                 let (table, command) = (tag.table.clone(), Operation::Tag(tag));
                 Box::pin(self.change_schema(&table, command)).await.map_err(of_resource)?;
-                Answer::TagResource
+                ApiAnswer::TagResource
             }
             Request::UntagResource(untag) => {
                 let (table, command) = (untag.table.clone(), Operation::Untag(untag));
                 Box::pin(self.change_schema(&table, command)).await.map_err(of_resource)?;
-                Answer::UntagResource
+                ApiAnswer::UntagResource
             }
             Request::ListTagsOfResource(name) => {
                 let table = self.table(&name, Consistency::Strong).await.map_err(of_resource)?;
-                Answer::ListTagsOfResource(table.report.description.definition.tags)
+                ApiAnswer::ListTagsOfResource(table.report.description.definition.tags)
             }
             Request::DescribeTimeToLive(name) => {
                 let table =
                     self.table(&name, Consistency::Strong).await.map_err(ApiError::of_table)?;
-                Answer::DescribeTimeToLive(table.report.description.expiry_attribute)
+                ApiAnswer::DescribeTimeToLive(table.report.description.expiry_attribute)
             }
             Request::UpdateTimeToLive(update) => {
                 let command = Operation::UpdateTimeToLive(update.clone());
                 let changing = Box::pin(self.change_schema(&update.table, command));
                 changing.await.map_err(ApiError::of_table)?;
-                Answer::UpdateTimeToLive(update)
+                ApiAnswer::UpdateTimeToLive(update)
             }
-            Request::DescribeLimits => Answer::DescribeLimits,
-            Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
+            Request::DescribeLimits => ApiAnswer::DescribeLimits,
+            Request::DescribeEndpoints => ApiAnswer::DescribeEndpoints(self.endpoint.clone()),
             // These operations never get here. The front end answers them.
             Request::DescribeTable(_) | Request::DeleteTable(_) => {
                 return Err(ApiError::not_supported(request.operation()));
@@ -165,7 +167,7 @@ impl Service {
     }
 }
 
-async fn get_item(router: &Router, get: Get) -> Result<Answer, ApiError> {
+async fn get_item(router: &Router, get: Get) -> Result<ApiAnswer, ApiError> {
     let read = Read::Item(get);
     let Read::Item(get) = &read else { unreachable!() };
     let target = Target::new(&get.table, Key::Attributes(&get.key));
@@ -173,12 +175,12 @@ async fn get_item(router: &Router, get: Get) -> Result<Answer, ApiError> {
     let Found::Item { item, consumed } = found else {
         return Err(not_understood());
     };
-    Ok(Answer::GetItem { item, consumed })
+    Ok(ApiAnswer::GetItem { item, consumed })
 }
 
 /// Converts a group's answer to a single-item write to the API's form.
-pub fn written(answer: request::Answer) -> Result<Written, ApiError> {
-    let request::Answer::Written(written) = answer else {
+pub fn written(answer: request::TableAnswer) -> Result<Written, ApiError> {
+    let request::TableAnswer::Written(written) = answer else {
         return Err(ApiError::outcome_unknown());
     };
     let request::Written { attributes, consumed, collection } = written;
@@ -186,8 +188,8 @@ pub fn written(answer: request::Answer) -> Result<Written, ApiError> {
 }
 
 /// Extracts the result from a group's answer to a batch or a transaction.
-fn all_written(answer: request::Answer) -> Result<AllWritten, ApiError> {
-    let request::Answer::AllWritten { consumed, collections } = answer else {
+fn all_written(answer: request::TableAnswer) -> Result<AllWritten, ApiError> {
+    let request::TableAnswer::AllWritten { consumed, collections } = answer else {
         return Err(ApiError::outcome_unknown());
     };
     Ok((consumed, collections))

@@ -5,7 +5,7 @@ use super::output::Content;
 use super::state::{Context, Server};
 use ringleader_access::Caller;
 use ringleader_admission as admission;
-use ringleader_api::{Answer, ApiError, Call, ErrorKind, Request};
+use ringleader_api::{ApiAnswer, ApiError, Call, ErrorKind, Request};
 use ringleader_cluster::router::Consistency;
 
 impl Server {
@@ -34,7 +34,7 @@ impl Server {
         &self,
         request: Request,
         caller: &Caller,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         if self.cache.is_some() || caller.session.is_some() {
             return Box::pin(self.execute_tracked(request, caller)).await;
         }
@@ -43,7 +43,11 @@ impl Server {
     }
 
     /// Executes a request whose effects the cache or a session must track.
-    async fn execute_tracked(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
+    async fn execute_tracked(
+        &self,
+        request: Request,
+        caller: &Caller,
+    ) -> Result<ApiAnswer, ApiError> {
         let (items, service) = (caller.items_of(&request), &*self.service);
         let answer = if let Some(cache) = &self.cache {
             cache.execute(request, caller, &items).await

@@ -20,7 +20,7 @@ use ringleader_access::{Caller, Requester};
 use ringleader_api::native::{
     self, Challenge, IN_SESSION, InSession, NativeAnswer, NativeRequest, StoredItem,
 };
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Request};
 use ringleader_cluster::router::encoding;
 use ringleader_cluster::router::{Sent, Settled, Tracker};
 use ringleader_cluster::service::{self, Stored};
@@ -527,7 +527,7 @@ fn operation_of(request: &NativeRequest) -> &'static str {
 }
 
 /// Converts the result of a completed write to a native response.
-fn written(answer: Result<request::Answer, ApiError>) -> NativeAnswer {
+fn written(answer: Result<request::TableAnswer, ApiError>) -> NativeAnswer {
     match answer.and_then(service::written) {
         Ok(written) => NativeAnswer::Item(written.attributes),
         Err(error) => NativeAnswer::from(&error),
@@ -545,8 +545,8 @@ fn take_caller(shared: &mut Option<Caller>) -> Caller {
 fn item_answer(output: Result<Output, ApiError>) -> NativeAnswer {
     let item = output.and_then(|output| match output.content {
         Content::Answer(answer) => match *answer {
-            Answer::GetItem { item, .. } => Ok(item),
-            Answer::PutItem(it) | Answer::DeleteItem(it) => Ok(it.attributes),
+            ApiAnswer::GetItem { item, .. } => Ok(item),
+            ApiAnswer::PutItem(it) | ApiAnswer::DeleteItem(it) => Ok(it.attributes),
             _ => Err(encoding::not_understood()),
         },
         Content::Json(_) | Content::Empty | Content::Stored(_) => Err(encoding::not_understood()),

@@ -2,7 +2,7 @@
 //! encoding.
 
 use ringleader_api::answer::encode_stored;
-use ringleader_api::{Answer, ApiError, ErrorKind, Written};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Written};
 use ringleader_cluster::router::size;
 use ringleader_cluster::service::{self, Stored};
 use ringleader_system::workers;
@@ -17,7 +17,7 @@ pub(super) struct Output {
 pub(super) enum Content {
     Json(Vec<u8>),
     /// Any response that contains no table description.
-    Answer(Box<Answer>),
+    Answer(Box<ApiAnswer>),
     /// The answer to a write of one item that returns nothing.
     Empty,
     /// The answer to a read of a whole item.
@@ -33,15 +33,17 @@ impl From<Content> for Output {
 impl Output {
     /// Converts the result of a put, an update or a delete to an output. All three have the same
     /// JSON form.
-    pub(super) fn of_write(answer: Result<request::Answer, ApiError>) -> Result<Self, ApiError> {
+    pub(super) fn of_write(
+        answer: Result<request::TableAnswer, ApiError>,
+    ) -> Result<Self, ApiError> {
         let written = service::written(answer?)?;
         let is_empty = written == Written::default();
-        Ok(if is_empty { Content::Empty } else { Answer::PutItem(written).into() }.into())
+        Ok(if is_empty { Content::Empty } else { ApiAnswer::PutItem(written).into() }.into())
     }
 }
 
-impl From<Answer> for Content {
-    fn from(answer: Answer) -> Self {
+impl From<ApiAnswer> for Content {
+    fn from(answer: ApiAnswer) -> Self {
         Self::Answer(Box::new(answer))
     }
 }

@@ -13,7 +13,7 @@ use hyper::http::request::Parts;
 use ringleader_access::{Access, Caller, Site};
 use ringleader_admission::Admission;
 use ringleader_api::regions::{Named, noting};
-use ringleader_api::{Answer, ApiError, Call, Wording};
+use ringleader_api::{ApiAnswer, ApiError, Call, Wording};
 use ringleader_auth::signature::Claim;
 use ringleader_backup::Backups;
 use ringleader_cache::Cache;
@@ -178,7 +178,7 @@ impl Server {
             let node =
                 SocketAddr::new(context.ends.node.ip().to_canonical(), context.ends.node.port());
             let endpoint = context.host.map_or_else(|| node.to_string(), str::to_owned);
-            return Ok(Content::from(Answer::DescribeEndpoints(endpoint)).into());
+            return Ok(Content::from(ApiAnswer::DescribeEndpoints(endpoint)).into());
         }
         let caller = context.caller;
         let is_hit = || matches!((&self.cache, &request), (Some(cache), Call::Request(it)) if cache.has_answer(it, caller));

@@ -4,7 +4,7 @@ use super::state::Server;
 use ringleader_access::Caller;
 use ringleader_access::need::{self, Need};
 use ringleader_api::partiql::{Backend, Named, Statements};
-use ringleader_api::{Answer, ApiError, Request};
+use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::router::Consistency;
 use ringleader_item::{IndexName, TableDetails, TableName};
 use ringleader_system::workers;
@@ -48,11 +48,11 @@ impl Backend for Guarded<'_> {
         self.server.service.table_from_any_group(name, consistency).await
     }
 
-    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+    async fn execute(&self, request: Request) -> Result<ApiAnswer, ApiError> {
         self.select(request, &[]).await
     }
 
-    async fn select(&self, request: Request, named: &[Named]) -> Result<Answer, ApiError> {
+    async fn select(&self, request: Request, named: &[Named]) -> Result<ApiAnswer, ApiError> {
         self.caller.authorize(&need::of_statements(&request, named)).await?;
         // Yield between reads, because one request may run dozens of them and must not monopolize
         // the thread.

@@ -7,7 +7,7 @@ use ringleader_api::ApiError;
 use ringleader_cluster::router::{Consistency, Retries};
 use ringleader_protocols::global::Progress;
 use ringleader_protocols::host::GroupId;
-use ringleader_table::global::{Answer, Found, Operation, Read, Replica, Status, Step};
+use ringleader_table::global::{Found, GlobalAnswer, Operation, Read, Replica, Status, Step};
 use ringleader_table::request;
 
 /// The maximum number of groups that a survey queries at once.
@@ -29,7 +29,7 @@ impl Global {
         if let Some(admission) = &self.admission {
             admission.announce_change(&replica.table);
         }
-        if changed? == request::Answer::Global(Answer::Deleted) {
+        if changed? == request::TableAnswer::Global(GlobalAnswer::Deleted) {
             self.record("DeleteTable", &replica.table);
         }
         Ok(())
@@ -69,7 +69,7 @@ impl Global {
         };
         let answer =
             Box::pin(self.service.router.write_in(group, command(replica, step.clone()))).await?;
-        if answer != Some(request::Answer::Global(Answer::Done)) {
+        if answer != Some(request::TableAnswer::Global(GlobalAnswer::Done)) {
             return Err(lacking(group));
         }
         self.status(group, replica, consistency).await

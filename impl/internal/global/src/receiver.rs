@@ -15,7 +15,7 @@ use ringleader_protocols::global::MemberId;
 use ringleader_protocols::global::coordinator::Reception;
 use ringleader_protocols::host::GroupId;
 use ringleader_system::workers;
-use ringleader_table::global::{Answer, Record, Replica, Step, schema_for};
+use ringleader_table::global::{GlobalAnswer, Record, Replica, Step, schema_for};
 use ringleader_table::partition::{Schema, token_of};
 use ringleader_table::request;
 use std::collections::BTreeMap;
@@ -223,8 +223,8 @@ impl Global {
         let (router, operation) =
             (&self.service.router, command(replica, Step::ApplySome(sender, records.clone())));
         match Box::pin(router.write_in(group, operation)).await? {
-            Some(request::Answer::Global(Answer::Done)) => Ok(Vec::new()),
-            Some(request::Answer::Global(Answer::Locked(at))) => {
+            Some(request::TableAnswer::Global(GlobalAnswer::Done)) => Ok(Vec::new()),
+            Some(request::TableAnswer::Global(GlobalAnswer::Locked(at))) => {
                 Ok(at.iter().filter_map(|it| records.get(*it).cloned()).collect())
             }
             None => Ok(records),

@@ -3,7 +3,7 @@
 use crate::entry::{CommandAnswer, ReadAnswer};
 use ringleader_item::TableName;
 use ringleader_protocols::session_token::Position;
-use ringleader_table::request::{Answer, Command, Found, Operation, Read};
+use ringleader_table::request::{Command, Found, Operation, Read, TableAnswer};
 use ringleader_table::wire::{VersionedRead, v1, v2, v3};
 use ringleader_wire::Command as Bytes;
 use ringleader_wire::codec::{self, DecodeError, EncodeError};
@@ -124,7 +124,7 @@ pub(crate) fn decode_read(query: &[u8]) -> Result<(VersionedRead, Vec<TableName>
 ///
 /// # Errors
 /// When the bytes contain no answer.
-pub fn decode_answer(bytes: &[u8]) -> Result<Answer, NoResult> {
+pub fn decode_answer(bytes: &[u8]) -> Result<TableAnswer, NoResult> {
     match codec::decode(bytes, ANSWER_LENGTH_MAX) {
         Ok(CommandAnswer::Applied(answer)) => Ok(answer.into()),
         Ok(CommandAnswer::AppliedV2(answer)) => Ok(answer.into()),

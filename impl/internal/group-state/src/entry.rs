@@ -4,7 +4,7 @@ use ringleader_core::ids::LogIndex;
 use ringleader_protocols::session_token::Position;
 use ringleader_replica::StateError;
 use ringleader_storage::engine::Engine;
-use ringleader_table::request::{Answer, Found, Version};
+use ringleader_table::request::{Found, TableAnswer, Version};
 use ringleader_table::wire::{v1, v2, v3};
 use ringleader_table::{TableError, Tables};
 use ringleader_wire::cluster::FeatureLevel;
@@ -37,15 +37,15 @@ pub enum ReadAnswer {
 #[non_exhaustive]
 pub enum CommandAnswer {
     /// The result of a version 1 command.
-    Applied(v1::Answer),
+    Applied(v1::AnswerV1),
     /// The leader skipped the command because it could not decode it. Only the first release does that.
     NotUnderstood,
     /// The command was applied, but its answer is longer than a node may send.
     TooLong,
     /// The result of a version 2 command.
-    AppliedV2(v2::Answer),
+    AppliedV2(v2::AnswerV2),
     /// The result of a version 3 command.
-    AppliedV3(v3::Answer),
+    AppliedV3(v3::AnswerV3),
     /// An update of the control plane was applied.
     Control {
         /// False if the update was planned on another revision, and was therefore ignored.
@@ -68,7 +68,7 @@ impl ReadAnswer {
 
 impl CommandAnswer {
     /// Converts an answer to the version of its command.
-    pub(crate) fn new(version: Version, answer: Answer) -> Self {
+    pub(crate) fn new(version: Version, answer: TableAnswer) -> Self {
         match version {
             Version::V1 => Self::Applied(answer.try_into().expect(SAME_VERSION)),
             Version::V2 => Self::AppliedV2(answer.try_into().expect(SAME_VERSION)),

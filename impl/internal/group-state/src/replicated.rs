@@ -79,12 +79,12 @@ impl<E: Engine> TableState<E> {
     fn answer(&mut self, index: LogIndex, entry: &Command) -> Result<CommandAnswer, StateError> {
         if let [cluster::TAG, content @ ..] = entry.as_bytes() {
             cluster::apply(&mut self.tables, index, content)?;
-            return Ok(CommandAnswer::Applied(v1::Answer::Done));
+            return Ok(CommandAnswer::Applied(v1::AnswerV1::Done));
         }
         if let [restore::TAG, content @ ..] = entry.as_bytes() {
             restore::apply(&mut self.tables, index, content)?;
             self.note_due_work();
-            return Ok(CommandAnswer::Applied(v1::Answer::Done));
+            return Ok(CommandAnswer::Applied(v1::AnswerV1::Done));
         }
         if let [control_entry::TAG, content @ ..] = entry.as_bytes() {
             return control_entry::apply(&mut self.tables, index, content);

@@ -7,14 +7,14 @@
 //! time. On two shared cores the noise is about 5 %. Run it with
 //! `cargo bench -p ringleader-table --bench put`.
 
-use ringleader_api::{Answer as ApiAnswer, Call, Request, Wording, parse_call};
+use ringleader_api::{ApiAnswer, Call, Request, Wording, parse_call};
 use ringleader_core::ids::LogIndex;
 use ringleader_item::{PackedItem, Put, TableDescription, TableId, TableOptions};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::MemoryEngine;
 use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_table::Tables;
-use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session};
+use ringleader_table::request::{Command, Found, Operation, Read, Session, TableAnswer};
 use ringleader_table::wire::v3;
 use rustix::time::{ClockId, clock_gettime};
 use std::hint::black_box;
@@ -143,7 +143,7 @@ fn main() {
         });
         measure("  apply in memory", |at| {
             let answer = tables.execute(LogIndex(first + at), command(at));
-            assert!(matches!(answer, Ok(Answer::Written(_))));
+            assert!(matches!(answer, Ok(TableAnswer::Written(_))));
         });
         let mut tables = replica();
         for id in 0..KEYS {
@@ -153,7 +153,7 @@ fn main() {
         measure("  parse + apply + encode", |at| {
             let command = write(put(body(at)));
             let answer = tables.execute(LogIndex(first + at), &command).expect("memory");
-            let Answer::Written(written) = answer else { panic!("refused") };
+            let TableAnswer::Written(written) = answer else { panic!("refused") };
             black_box(ApiAnswer::PutItem(written.attributes.into()).encode());
         });
     }

@@ -7,7 +7,7 @@ use super::world::World;
 use bytes::BytesMut;
 use ringleader::simulated::signed_headers_in;
 use ringleader_api::native::{self, IN_SESSION, InSession, NativeAnswer, NativeRequest};
-use ringleader_api::{Answer, Call, Request, Wording, session};
+use ringleader_api::{ApiAnswer, Call, Request, Wording, session};
 use ringleader_node::system::SimulatedStream;
 use ringleader_wire::{codec, exchange};
 use serde_json::{Value, json};
@@ -268,7 +268,7 @@ fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the workload asks for nothing else")]
     let (status, body) = match answer {
         NativeAnswer::Item(item) => {
-            let found = json(&Answer::GetItem { item, consumed: None }.encode());
+            let found = json(&ApiAnswer::GetItem { item, consumed: None }.encode());
             (
                 200,
                 if operation == "GetItem" { found } else { json!({ "Attributes": found["Item"] }) },

@@ -8,7 +8,7 @@ use super::syntax::Verb;
 use super::{Backend, Bound, Kind, Statements, select, write};
 use crate::error::push_reason;
 use crate::output::{push_attributes, push_item, push_list, push_object};
-use crate::{Answer, ApiError, ErrorKind, Request};
+use crate::{ApiAnswer, ApiError, ErrorKind, Request};
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::{
     CancellationReason, Consumed, ConsumedKind, Get, Item, KeyError, PackedItem, Price, Refusal,
@@ -152,7 +152,8 @@ async fn page(
             Err(error) if error.is_throttling() && position.read > first_read => break,
             answer => answer?,
         };
-        let (Answer::Query { page, consumed } | Answer::Scan { page, consumed }) = answer else {
+        let (ApiAnswer::Query { page, consumed } | ApiAnswer::Scan { page, consumed }) = answer
+        else {
             return Err(ApiError::outcome_unknown());
         };
         let page_bytes = bytes_of(page.items.iter().flatten());
@@ -211,10 +212,10 @@ async fn run(backend: &impl Backend, single: Single) -> Outcome {
         None => backend.execute(request).await.map_err(|error| error.of_inserts(|_| is_insert))?,
     };
     match (answer, rows) {
-        (Answer::GetItem { item, consumed }, Some(rows)) => {
+        (ApiAnswer::GetItem { item, consumed }, Some(rows)) => {
             Ok((backend.compute(bytes_of(&item), move || rows.of(item).pop()).await, consumed))
         }
-        (Answer::PutItem(it) | Answer::UpdateItem(it) | Answer::DeleteItem(it), None) => {
+        (ApiAnswer::PutItem(it) | ApiAnswer::UpdateItem(it) | ApiAnswer::DeleteItem(it), None) => {
             Ok((it.attributes, it.consumed))
         }
         _ => Err(ApiError::outcome_unknown()),
@@ -416,9 +417,9 @@ async fn transaction(
     } else {
         backend.execute(request).await.map_err(|error| error.of_inserts(is_insert))?
     };
-    let (items, consumed) = if let Answer::TransactGetItems { items, consumed } = answer {
+    let (items, consumed) = if let ApiAnswer::TransactGetItems { items, consumed } = answer {
         (items, consumed)
-    } else if let Answer::TransactWriteItems { consumed, .. } = answer {
+    } else if let ApiAnswer::TransactWriteItems { consumed, .. } = answer {
         (Vec::new(), consumed)
     } else {
         return Err(ApiError::outcome_unknown());

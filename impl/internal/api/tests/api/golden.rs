@@ -3,7 +3,7 @@
 use crate::dialogue::{parse, request};
 use ringleader_api::answer::encode_changed_table;
 use ringleader_api::{
-    Answer, ApiError, Call, ErrorKind, Place, Request, Wording, Written, parse_call,
+    ApiAnswer, ApiError, Call, ErrorKind, Place, Request, Wording, Written, parse_call,
 };
 use ringleader_item::{
     AttributeValue, BillingMode, Comparator, Condition, Get, Item, KeyAttribute, KeyKind,
@@ -20,8 +20,8 @@ fn error(operation: &str, body: &str) -> String {
     }
 }
 
-fn got(item: Option<PackedItem>) -> Answer {
-    Answer::GetItem { item, consumed: None }
+fn got(item: Option<PackedItem>) -> ApiAnswer {
+    ApiAnswer::GetItem { item, consumed: None }
 }
 
 fn name(text: &str) -> TableName {
@@ -645,6 +645,6 @@ fn error_documents() {
     for ((status, document), expected_status, expected) in cases {
         assert_eq!((status, document.as_str()), (expected_status, expected));
     }
-    let empty = Answer::PutItem(Written::default()).encode();
+    let empty = ApiAnswer::PutItem(Written::default()).encode();
     assert_eq!(empty, b"{}");
 }

@@ -1,7 +1,7 @@
 //! Tests the parsing of requests on items, and the encoding of their responses.
 
 use crate::dialogue::{self, body, index, name, read, refused, request};
-use ringleader_api::{Answer, ApiError, Place, Request, Written};
+use ringleader_api::{ApiAnswer, ApiError, Place, Request, Written};
 use ringleader_item::{
     Action, AttributeValue, BatchGet, BatchedWrite, CancellationReason, Consumed, ConsumedKind,
     Item, ItemCollection, KeyTest, Number, PackedItem, Page, Path, Refusal, ReturnCapacity,
@@ -449,7 +449,7 @@ fn batches_and_what_they_leave_undone() {
     let body_of = r##"{"RequestItems":{"orders":{"Keys":[{"id":{"S":"a"}},{"id":{"S":"b"}}],"ConsistentRead":true,"ProjectionExpression":"#a, b","ExpressionAttributeNames":{"#a":"name"}},"others":{"Keys":[{"n":{"N":"1"}}],"ProjectionExpression":"x"}}}"##;
     let request = read!(BatchGetItem, body_of);
     let found = BTreeMap::from([(name("orders"), vec![PackedItem::pack(&key())])]);
-    let answer = Answer::BatchGetItem {
+    let answer = ApiAnswer::BatchGetItem {
         found,
         unprocessed: request.tables.clone(),
         consumed: Vec::new(),
@@ -468,7 +468,7 @@ fn batches_and_what_they_leave_undone() {
         panic!("{request:?}")
     };
     assert_eq!((item.unpack(), request.metrics), (key(), ReturnMetrics::Size));
-    let answer = Answer::BatchWriteItem {
+    let answer = ApiAnswer::BatchWriteItem {
         unprocessed: request.tables,
         collections: BTreeMap::new(),
         consumed: Vec::new(),
@@ -487,8 +487,12 @@ fn a_batch_is_answered_in_the_words_in_which_it_named_its_tables() {
     let BatchGet { tables, called, .. } = read!(BatchGetItem, &body_of);
     assert_eq!(tables.keys().collect::<Vec<_>>(), [&name("orders")]);
     let found = BTreeMap::from([(name("orders"), vec![PackedItem::pack(&key())])]);
-    let answer =
-        Answer::BatchGetItem { found, unprocessed: BTreeMap::new(), consumed: Vec::new(), called };
+    let answer = ApiAnswer::BatchGetItem {
+        found,
+        unprocessed: BTreeMap::new(),
+        consumed: Vec::new(),
+        called,
+    };
     let answer: serde_json::Value = serde_json::from_str(&body(&answer)).unwrap();
     assert_eq!(answer["Responses"][&arn][0]["id"]["S"], "a");
 }
@@ -600,7 +604,7 @@ fn transactions() {
     assert_eq!((&request.gets[0].key, request.gets[0].projection.is_some()), (&key(), true));
     let items = vec![None, Some(PackedItem::pack(&key()))];
     assert_eq!(
-        body(&Answer::TransactGetItems { items, consumed: Vec::new() }),
+        body(&ApiAnswer::TransactGetItems { items, consumed: Vec::new() }),
         r#"{"Responses":[{},{"Item":{"id":{"S":"a"}}}]}"#
     );
     let error = ApiError::from(Refusal::TransactionCancelled(vec![
@@ -630,12 +634,12 @@ fn pages_costs_and_collections() {
         last: Some(key()),
     };
     assert_eq!(
-        body(&Answer::Query { page, consumed }),
+        body(&ApiAnswer::Query { page, consumed }),
         r#"{"Items":[{"id":{"S":"a"}}],"Count":1,"ScannedCount":9,"LastEvaluatedKey":{"id":{"S":"a"}},"ConsumedCapacity":{"TableName":"orders","CapacityUnits":3.5,"Table":{"CapacityUnits":0.5},"LocalSecondaryIndexes":{"by-day":{"CapacityUnits":1.0}},"GlobalSecondaryIndexes":{"of-day":{"CapacityUnits":2.0}}}}"#
     );
     let count = Page { count: 4, scanned: 4, ..Page::default() };
     assert_eq!(
-        body(&Answer::Scan { page: count, consumed: None }),
+        body(&ApiAnswer::Scan { page: count, consumed: None }),
         r#"{"Count":4,"ScannedCount":4}"#
     );
     let written = Written {
@@ -644,13 +648,13 @@ fn pages_costs_and_collections() {
         collection: Some(ItemCollection { key: key(), bytes: 3 << 30 }),
     };
     assert_eq!(
-        body(&Answer::UpdateItem(written)),
+        body(&ApiAnswer::UpdateItem(written)),
         r#"{"ConsumedCapacity":{"TableName":"orders","CapacityUnits":3.5},"ItemCollectionMetrics":{"ItemCollectionKey":{"id":{"S":"a"}},"SizeEstimateRangeGB":[3.0,4.0]}}"#
     );
     let consumed = account(ConsumedKind::TransactionWrite, ReturnCapacity::Total).into_iter();
     let collections = [(name("orders"), vec![ItemCollection { key: key(), bytes: 0 }])].into();
     assert_eq!(
-        body(&Answer::TransactWriteItems { collections, consumed: consumed.collect() }),
+        body(&ApiAnswer::TransactWriteItems { collections, consumed: consumed.collect() }),
         r#"{"ItemCollectionMetrics":{"orders":[{"ItemCollectionKey":{"id":{"S":"a"}},"SizeEstimateRangeGB":[0.0,1.0]}]},"ConsumedCapacity":[{"TableName":"orders","CapacityUnits":3.5,"WriteCapacityUnits":3.5}]}"#
     );
 }

@@ -4,7 +4,7 @@
 use crate::dialogue::{parse, request};
 use proptest::prelude::*;
 use ringleader_api::answer::encode_stored;
-use ringleader_api::{Answer, Request};
+use ringleader_api::{ApiAnswer, Request};
 use ringleader_item::{AttributeValue, Item, Number, PackedItem};
 
 const OPERATIONS: [&str; 5] = ["CreateTable", "DescribeTable", "PutItem", "GetItem", "DeleteItem"];
@@ -87,7 +87,7 @@ proptest! {
         let item = Item::from(attributes);
         let packed = PackedItem::pack(&item);
         let stored = encode_stored(Some(packed.as_bytes()));
-        let answer = Answer::GetItem { item: Some(packed), consumed: None }.encode();
+        let answer = ApiAnswer::GetItem { item: Some(packed), consumed: None }.encode();
         prop_assert_eq!(stored.as_ref(), Some(&answer));
         let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap();
         let body = serde_json::json!({"TableName": "abc", "Item": answer["Item"]}).to_string();

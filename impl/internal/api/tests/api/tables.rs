@@ -2,7 +2,7 @@
 
 use crate::dialogue::{body, index, name, parse, read, refused, request};
 use ringleader_api::answer::{encode_changed_table, encode_table};
-use ringleader_api::{Answer, Call, Place, Request};
+use ringleader_api::{ApiAnswer, Call, Place, Request};
 use ringleader_item::{
     BillingMode, Extent, IndexName, IndexProjection, IndexUpdate, TableClass, TableDescription,
     TableId, TableReport, TableStatus, Throughput,
@@ -169,28 +169,28 @@ fn names_labels_and_expiry() {
     assert_eq!(request("DescribeLimits", "{}"), Ok(Request::DescribeLimits));
     let cases = [
         (
-            Answer::ListTables { names: vec![name("orders")], last: Some(name("orders")) },
+            ApiAnswer::ListTables { names: vec![name("orders")], last: Some(name("orders")) },
             r#"{"TableNames":["orders"],"LastEvaluatedTableName":"orders"}"#,
         ),
-        (Answer::TagResource, ""),
+        (ApiAnswer::TagResource, ""),
         (
-            Answer::ListTagsOfResource([("k".to_owned(), "v".to_owned())].into()),
+            ApiAnswer::ListTagsOfResource([("k".to_owned(), "v".to_owned())].into()),
             r#"{"Tags":[{"Key":"k","Value":"v"}]}"#,
         ),
         (
-            Answer::UpdateTimeToLive(expiry),
+            ApiAnswer::UpdateTimeToLive(expiry),
             r#"{"TimeToLiveSpecification":{"Enabled":true,"AttributeName":"until"}}"#,
         ),
         (
-            Answer::DescribeTimeToLive(Some("until".into())),
+            ApiAnswer::DescribeTimeToLive(Some("until".into())),
             r#"{"TimeToLiveDescription":{"TimeToLiveStatus":"ENABLED","AttributeName":"until"}}"#,
         ),
         (
-            Answer::DescribeTimeToLive(None),
+            ApiAnswer::DescribeTimeToLive(None),
             r#"{"TimeToLiveDescription":{"TimeToLiveStatus":"DISABLED"}}"#,
         ),
         (
-            Answer::DescribeEndpoints("127.0.0.1:8000".into()),
+            ApiAnswer::DescribeEndpoints("127.0.0.1:8000".into()),
             r#"{"Endpoints":[{"Address":"127.0.0.1:8000","CachePeriodInMinutes":1440}]}"#,
         ),
     ];

@@ -8,7 +8,7 @@ use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
 use ringleader_node::RefusedBecause;
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_protocols::session_token::Position;
-use ringleader_table::request::{self, Answer, Found, Operation, Read, Session};
+use ringleader_table::request::{self, Found, Operation, Read, Session, TableAnswer};
 use ringleader_wire::Command;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use serde::Serialize;
@@ -110,7 +110,7 @@ pub fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
 }
 
 /// Decodes the result of applying a command. The result may be a rejection or a redirect.
-pub(crate) fn answer(bytes: &Command) -> Result<Answer, ApiError> {
+pub(crate) fn answer(bytes: &Command) -> Result<TableAnswer, ApiError> {
     codec::decode_answer(bytes.as_bytes()).map_err(|error| match error {
         NoResult::NotUnderstood => not_understood(),
         // The command was applied, but its answer is lost.

@@ -7,7 +7,7 @@ use ringleader_group_state::routed::{self, Failure};
 use ringleader_item::{Get, IndexName, TableId, TableName};
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
-use ringleader_table::request::{Answer, Found, Operation, Read};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
 
 impl routed::routing::Routing for Router {
     type Error = ApiError;
@@ -51,7 +51,7 @@ impl routed::routing::Routing for Router {
         &self,
         group: GroupId,
         operation: Operation,
-    ) -> Result<Option<Answer>, ApiError> {
+    ) -> Result<Option<TableAnswer>, ApiError> {
         self.write_in(group, operation).await
     }
 
@@ -59,7 +59,7 @@ impl routed::routing::Routing for Router {
         &self,
         (table, index, token): (&TableName, Option<&IndexName>, Token),
         operation: &Operation,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<TableAnswer, ApiError> {
         Router::write_at(self, &Target { table, index, key: Key::Token(token) }, operation).await
     }
 

@@ -1,7 +1,7 @@
 //! Estimates the sizes of commands and answers, so that long ones can be encoded on a worker
 //! thread.
 
-use ringleader_api::{Answer, Request};
+use ringleader_api::{ApiAnswer, Request};
 use ringleader_item::{
     BatchedWrite, Condition, Delete, PackedItem, Put, TransactPart, TransactWrite, Update,
 };
@@ -81,20 +81,20 @@ pub(crate) fn of_transaction(write: &TransactWrite) -> usize {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers hold no items")]
-pub fn of_answer(answer: &Answer) -> usize {
+pub fn of_answer(answer: &ApiAnswer) -> usize {
     match answer {
-        Answer::PutItem(it) | Answer::UpdateItem(it) | Answer::DeleteItem(it) => {
+        ApiAnswer::PutItem(it) | ApiAnswer::UpdateItem(it) | ApiAnswer::DeleteItem(it) => {
             of_items(&it.attributes)
         }
-        Answer::GetItem { item, .. } => of_items(item),
-        Answer::Query { page, .. } | Answer::Scan { page, .. } => {
+        ApiAnswer::GetItem { item, .. } => of_items(item),
+        ApiAnswer::Query { page, .. } | ApiAnswer::Scan { page, .. } => {
             of_items(page.items.iter().flatten())
         }
-        Answer::BatchGetItem { found, .. } => of_items(found.values().flatten()),
-        Answer::BatchWriteItem { unprocessed, .. } => {
+        ApiAnswer::BatchGetItem { found, .. } => of_items(found.values().flatten()),
+        ApiAnswer::BatchWriteItem { unprocessed, .. } => {
             unprocessed.values().flatten().map(of_batched).sum()
         }
-        Answer::TransactGetItems { items, .. } => of_items(items.iter().flatten()),
+        ApiAnswer::TransactGetItems { items, .. } => of_items(items.iter().flatten()),
         _ => 0,
     }
 }

@@ -24,7 +24,7 @@ use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_protocols::keyspace::Descriptor;
 use ringleader_protocols::resend::{Sessions, Verdict};
 use ringleader_table::partition::{Redirect, Schema, Source};
-use ringleader_table::request::{Answer, Operation, Written};
+use ringleader_table::request::{Operation, TableAnswer, Written};
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use ringleader_wire::{Command, codec};
 use stateright::{Model, Property};
@@ -122,12 +122,13 @@ pub(super) async fn intercept(group: GroupId, entry: &Command) -> Option<Outcome
             script.stopped.notify_one();
             std::future::pending().await
         }
-        Some(Reply::Executed(write)) => {
-            done(Answer::Written(Written { attributes: Some(item(write)), ..Written::default() }))
-        }
-        Some(Reply::Moved) => done(Answer::Moved(Box::new(redirect()))),
+        Some(Reply::Executed(write)) => done(TableAnswer::Written(Written {
+            attributes: Some(item(write)),
+            ..Written::default()
+        })),
+        Some(Reply::Moved) => done(TableAnswer::Moved(Box::new(redirect()))),
         Some(Reply::Expired(floor)) => {
-            done(Answer::SessionExpired { floor: SEQUENCE_BASE + floor })
+            done(TableAnswer::SessionExpired { floor: SEQUENCE_BASE + floor })
         }
         Some(Reply::Failed(Failure::Unknown)) => Outcome::Unknown,
         Some(Reply::Failed(Failure::Late)) => {
@@ -143,7 +144,7 @@ pub(super) async fn intercept(group: GroupId, entry: &Command) -> Option<Outcome
     })
 }
 
-fn done(answer: Answer) -> Outcome {
+fn done(answer: TableAnswer) -> Outcome {
     Outcome::Done(
         codec::encode(&CommandAnswer::AppliedV3(answer.into()), LENGTH_MAX).unwrap().into(),
     )
@@ -219,7 +220,7 @@ impl Script {
             self.router.write_at(&Target::new(&table, Key::Item(&item)), &put).await
         };
         match answer {
-            Ok(Answer::Written(written)) => Told::Done(write_of(&written.attributes.unwrap())),
+            Ok(TableAnswer::Written(written)) => Told::Done(write_of(&written.attributes.unwrap())),
             Err(error) if error.kind() == ErrorKind::ServiceUnavailable => Told::NoEffect,
             Err(error) if error.kind() == ErrorKind::InternalServer => Told::Unknown,
             other => panic!("{other:?}"),

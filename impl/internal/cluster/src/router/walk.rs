@@ -19,7 +19,7 @@ use ringleader_system::paced_timeout;
 use ringleader_system::task::concurrently;
 use ringleader_table::changes;
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
-use ringleader_table::request::{Answer, Found, Read};
+use ringleader_table::request::{Found, Read, TableAnswer};
 use ringleader_table::restore::Restore;
 use std::time::Duration;
 
@@ -281,10 +281,14 @@ impl Router {
             for answer in concurrently(sending.collect()).await {
                 let unfinished = |message| ApiError::new(ErrorKind::ServiceUnavailable, message);
                 match answer {
-                    Ok(Some(Answer::Partition(partition::Answer::SchemaSet(more)))) => {
+                    Ok(Some(TableAnswer::Partition(partition::PartitionAnswer::SchemaSet(
+                        more,
+                    )))) => {
                         left.extend(more);
                     }
-                    Ok(Some(Answer::Partition(partition::Answer::Finishing(more)))) => {
+                    Ok(Some(TableAnswer::Partition(partition::PartitionAnswer::Finishing(
+                        more,
+                    )))) => {
                         left.extend(more);
                         failure = Some(unfinished("a transaction of the table is not finished"));
                     }

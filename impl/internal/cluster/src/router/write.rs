@@ -18,7 +18,7 @@ use ringleader_node::{Handle, Outcome};
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::routing::{Attempts, Miss, Next, Request};
 use ringleader_system::workers;
-use ringleader_table::request::{Answer, Operation, Session};
+use ringleader_table::request::{Operation, Session, TableAnswer};
 use ringleader_wire::Command;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -38,14 +38,14 @@ impl Sent {
 
 /// The interpretation of a command's first outcome.
 pub enum Settled {
-    Done(Result<Answer, ApiError>),
+    Done(Result<TableAnswer, ApiError>),
     /// The outcome is not final, and must be passed to [`Router::finish_item`].
     Open(Outcome),
 }
 
 impl Router {
     /// Applies a put, an update or a delete in the group that owns its item.
-    pub(crate) async fn write_item(&self, operation: Operation) -> Result<Answer, ApiError> {
+    pub(crate) async fn write_item(&self, operation: Operation) -> Result<TableAnswer, ApiError> {
         self.await_clock().await?;
         let borrowed = self.borrow_for_item(self.group_of(&item_of(&operation)));
         self.send_item(encode(borrowed, operation).await?).await
@@ -59,7 +59,7 @@ impl Router {
     }
 
     /// Sends an encoded write of one item, and waits for its answer.
-    pub async fn send_item(&self, sent: Sent) -> Result<Answer, ApiError> {
+    pub async fn send_item(&self, sent: Sent) -> Result<TableAnswer, ApiError> {
         let outcome = sent.guard.link.write(sent.entry.clone()).await;
         match self.settle(outcome) {
             Settled::Done(answer) => answer,
@@ -73,7 +73,7 @@ impl Router {
         if let Outcome::Done(bytes) = &outcome
             && bytes.len() <= ringleader_system::limits::INLINE_BYTES_MAX
             && let Ok(mut answer) = encoding::answer(bytes)
-            && !matches!(answer, Answer::Moved(_))
+            && !matches!(answer, TableAnswer::Moved(_))
             && missing_table(&answer).is_none()
             && bad_index_key(&mut answer).is_none()
         {
@@ -88,7 +88,7 @@ impl Router {
         &self,
         mut sent: Sent,
         mut outcome: Outcome,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<TableAnswer, ApiError> {
         let mut retries = Retries::default();
         loop {
             if let Some(answer) = self.conclude(&mut sent, outcome).await? {
@@ -106,7 +106,7 @@ impl Router {
         &self,
         target: &Target<'_>,
         operation: &Operation,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<TableAnswer, ApiError> {
         let mut retries = Retries::default();
         loop {
             if let Some(answer) = self.write_in(self.group_of(target), operation.clone()).await? {
@@ -124,7 +124,7 @@ impl Router {
         &self,
         group: GroupId,
         operation: Operation,
-    ) -> Result<Option<Answer>, ApiError> {
+    ) -> Result<Option<TableAnswer>, ApiError> {
         self.await_clock().await?;
         let mut sent = self.prepare(group, operation).await?;
         let outcome = sent.guard.link.write(sent.entry.clone()).await;
@@ -163,7 +163,7 @@ impl Router {
         &self,
         sent: &mut Sent,
         mut outcome: Outcome,
-    ) -> Result<Option<Answer>, ApiError> {
+    ) -> Result<Option<TableAnswer>, ApiError> {
         let link = Rc::clone(&sent.guard.link);
         let request = if sent.has_session { Request::InSession } else { Request::Bare };
         let mut attempts = (Attempts::new(request), Stopwatch::default());
@@ -178,7 +178,7 @@ impl Router {
                     {
                         *index = global;
                     }
-                    let Answer::SessionExpired { floor: session_floor } = answer else {
+                    let TableAnswer::SessionExpired { floor: session_floor } = answer else {
                         return self.learn_from(link.group, answer);
                     };
                     self.0.sequence.set(self.0.sequence.get().max(session_floor));
@@ -227,8 +227,12 @@ impl Router {
         None
     }
 
-    fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
-        if let Answer::Moved(redirect) = answer {
+    fn learn_from(
+        &self,
+        group: GroupId,
+        answer: TableAnswer,
+    ) -> Result<Option<TableAnswer>, ApiError> {
+        if let TableAnswer::Moved(redirect) = answer {
             self.redirected(group, *redirect);
             return Ok(None);
         }
@@ -268,8 +272,8 @@ async fn operation_of(sent: &Sent) -> Result<Operation, ApiError> {
     workers::run(entry.len(), move || encoding::operation(&entry)).await
 }
 
-fn missing_table(answer: &Answer) -> Option<&TableName> {
-    if let Answer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
+fn missing_table(answer: &TableAnswer) -> Option<&TableName> {
+    if let TableAnswer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
         Some(table)
     } else {
         None
@@ -278,8 +282,8 @@ fn missing_table(answer: &Answer) -> Option<&TableName> {
 
 /// Returns the attribute and the index that an answer names, if the answer refuses the value of an
 /// index key.
-fn bad_index_key(answer: &mut Answer) -> Option<(&str, &mut IndexName)> {
-    let Answer::Rejected(Rejection::Refused(Refusal::Key(
+fn bad_index_key(answer: &mut TableAnswer) -> Option<(&str, &mut IndexName)> {
+    let TableAnswer::Rejected(Rejection::Refused(Refusal::Key(
         KeyError::IndexMismatch { name, index, .. } | KeyError::IndexEmpty { name, index, .. },
     ))) = answer
     else {
@@ -288,6 +292,6 @@ fn bad_index_key(answer: &mut Answer) -> Option<(&str, &mut IndexName)> {
     Some((name, index))
 }
 
-fn unless_rejected(answer: Answer) -> Result<Answer, ApiError> {
-    if let Answer::Rejected(rejection) = answer { Err(rejection.into()) } else { Ok(answer) }
+fn unless_rejected(answer: TableAnswer) -> Result<TableAnswer, ApiError> {
+    if let TableAnswer::Rejected(rejection) = answer { Err(rejection.into()) } else { Ok(answer) }
 }

@@ -6,7 +6,7 @@ use super::{AllWritten, Service, all_written};
 use crate::router::encoding::not_understood;
 use crate::router::size;
 use crate::router::{Consistency, Key, Retries, Router, Target};
-use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind};
 use ringleader_item::limits::{BATCH_GET_SIZE_MAX, ITEM_SIZE_MAX};
 use ringleader_item::{
     BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeyError, KeysAndAttributes, PackedItem,
@@ -31,7 +31,7 @@ impl Service {
         &self,
         router: &Router,
         mut batch: BatchGet,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiAnswer, ApiError> {
         let mut read = ReadSoFar::default();
         // Set the projections' texts aside. They may be long, and only the answer needs them.
         let texts = batch
@@ -98,7 +98,7 @@ impl Service {
             keys.written = texts.remove(name).unwrap_or_default();
         }
         let (found, consumed) = (read.found, read.consumed.into_values().collect());
-        Ok(Answer::BatchGetItem { found, unprocessed: left, consumed, called: batch.called })
+        Ok(ApiAnswer::BatchGetItem { found, unprocessed: left, consumed, called: batch.called })
     }
 
     /// Splits keys by their group, and by whether they are read with strong consistency.
@@ -116,7 +116,7 @@ impl Service {
 
     /// Executes a `BatchWriteItem`. An invalid key gets the same error message in a put as in a
     /// delete, even if the attribute is also part of an index's key.
-    pub(super) async fn write_batch(&self, batch: BatchWrite) -> Result<Answer, ApiError> {
+    pub(super) async fn write_batch(&self, batch: BatchWrite) -> Result<ApiAnswer, ApiError> {
         let names: Vec<_> = batch.tables.keys().cloned().collect();
         let error = match self.write_in_parts(batch).await {
             Ok(answer) => return Ok(answer),
@@ -144,7 +144,7 @@ impl Service {
     /// Once any part has been written, the parts that fail are returned as unprocessed, but a part
     /// with an unknown outcome still fails the request. The write of a locked item is always
     /// returned as unprocessed.
-    async fn write_in_parts(&self, mut batch: BatchWrite) -> Result<Answer, ApiError> {
+    async fn write_in_parts(&self, mut batch: BatchWrite) -> Result<ApiAnswer, ApiError> {
         let (called, mut left) =
             (std::mem::take(&mut batch.called), std::mem::take(&mut batch.tables));
         let (mut progress, mut retries) = (Progress::default(), Retries::default());
@@ -187,7 +187,7 @@ impl Service {
         }
         let Progress { consumed, collections, unprocessed, .. } = progress;
         let consumed = consumed.into_values().collect();
-        Ok(Answer::BatchWriteItem { unprocessed, collections, consumed, called })
+        Ok(ApiAnswer::BatchWriteItem { unprocessed, collections, consumed, called })
     }
 
     /// Returns the group of each write, in order.
@@ -242,7 +242,7 @@ fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Wr
 
 /// A group's answer to some writes, as returned by [`Router::write_in`], together with those
 /// writes.
-type PartAnswer = (Result<Option<request::Answer>, ApiError>, Writes);
+type PartAnswer = (Result<Option<request::TableAnswer>, ApiError>, Writes);
 
 /// Sends a part to its group. A locked item makes the group refuse the whole part, in which case
 /// each write is sent again separately.
@@ -312,7 +312,7 @@ impl Progress {
     /// Records the answer to some writes. Fails if their outcome is unknown.
     fn add(
         &mut self,
-        answer: Result<request::Answer, ApiError>,
+        answer: Result<request::TableAnswer, ApiError>,
         writes: Writes,
     ) -> Result<(), ApiError> {
         let error = match answer.and_then(all_written) {

@@ -18,7 +18,7 @@ use ringleader_system::limits::MAINTENANCE_INTERVAL;
 use ringleader_system::task::spawn;
 use ringleader_table::check::AHEAD_MAX_MS;
 use ringleader_table::partition;
-use ringleader_table::request::{Answer, Found, Read};
+use ringleader_table::request::{Found, Read, TableAnswer};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -209,5 +209,5 @@ async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> 
     let entry = encoder.command(operation?).ok()?;
     let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
     let answer = encoding::answer(&answer).ok()?;
-    (!matches!(answer, Answer::Rejected(_) | Answer::Moved(_))).then_some(())
+    (!matches!(answer, TableAnswer::Rejected(_) | TableAnswer::Moved(_))).then_some(())
 }

@@ -32,8 +32,10 @@ pub(super) async fn retimestamp(router: Router, group: GroupId) {
         };
         let Outcome::Done(answer) = router.node().write_here(group, entry).await else { return };
         match encoding::answer(&answer) {
-            Ok(request::Answer::Check(check::Answer::Continue(rest))) => next = Some(rest),
-            Ok(request::Answer::Check(_)) => {}
+            Ok(request::TableAnswer::Check(check::CheckAnswer::Continue(rest))) => {
+                next = Some(rest);
+            }
+            Ok(request::TableAnswer::Check(_)) => {}
             Ok(_) | Err(_) => return,
         }
     }

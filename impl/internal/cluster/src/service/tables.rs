@@ -5,7 +5,7 @@ use crate::clock::unix_ms;
 use crate::router::Consistency;
 use crate::router::encoding::{self, not_understood};
 use ringleader_api::answer::{encode_changed_table, encode_table};
-use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind};
 use ringleader_item::{
     BillingMode, IndexName, IndexUpdate, ListTables, Refusal, TableChange, TableChangeError,
     TableDefinition, TableDescription, TableDetails, TableId, TableName, TableOptions, TableReport,
@@ -185,7 +185,7 @@ impl Service {
         operation: Operation,
     ) -> Result<TableDetails, ApiError> {
         let answer = self.change_schema(name, operation).await.map_err(ApiError::of_table)?;
-        let request::Answer::Table(mut table) = answer else {
+        let request::TableAnswer::Table(mut table) = answer else {
             return Err(ApiError::outcome_unknown());
         };
         if table.report.extent.status == TableStatus::Updating {
@@ -201,7 +201,7 @@ impl Service {
         &self,
         name: &TableName,
         operation: Operation,
-    ) -> Result<request::Answer, ApiError> {
+    ) -> Result<request::TableAnswer, ApiError> {
         let (home, is_new) =
             (self.router.home(name), matches!(operation, Operation::CreateTable(_)));
         let answer =
@@ -290,7 +290,7 @@ impl Service {
         self.table(name, consistency).await
     }
 
-    pub async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
+    pub async fn list_tables(&self, list: ListTables) -> Result<ApiAnswer, ApiError> {
         let limit = usize::from(list.limit);
         let (mut names, mut more) = (Vec::new(), false);
         let read = Read::Tables(list);
@@ -306,7 +306,7 @@ impl Service {
         more |= names.len() > limit;
         names.truncate(limit);
         let resume = names.last().filter(|_| more).cloned();
-        Ok(Answer::ListTables { names, last: resume })
+        Ok(ApiAnswer::ListTables { names, last: resume })
     }
 }
 

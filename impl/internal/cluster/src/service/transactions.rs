@@ -12,7 +12,7 @@ use crate::clock::unix_ms;
 use crate::router::encoding::{self, not_understood};
 use crate::router::size;
 use crate::router::{Consistency, Key, Retries, Target};
-use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_api::{ApiAnswer, ApiError, ErrorKind};
 use ringleader_group_state::routed;
 use ringleader_item::{
     Consumed, ConsumedKind, Get, PackedItem, ReturnCapacity, TableName, TransactGet, TransactPart,
@@ -37,14 +37,14 @@ enum Schemas {
 }
 
 impl Service {
-    pub(super) async fn transact_get(&self, gets: TransactGet) -> Result<Answer, ApiError> {
+    pub(super) async fn transact_get(&self, gets: TransactGet) -> Result<ApiAnswer, ApiError> {
         let targets: Vec<_> = gets.gets.iter().map(target_of_get).collect();
         let mut retries = Retries::default();
         while let Some(group) = self.only_group(&targets) {
             let read = Read::Moment(gets.clone());
             match self.router.read_in(group, &read, Consistency::Strong).await {
                 Ok(Some(Found::Moment { items, consumed })) => {
-                    return Ok(Answer::TransactGetItems { items, consumed });
+                    return Ok(ApiAnswer::TransactGetItems { items, consumed });
                 }
                 Ok(Some(_)) => return Err(not_understood()),
                 Ok(None) => retries.redirected(&self.router).await?,
@@ -54,10 +54,10 @@ impl Service {
             }
         }
         let (items, consumed) = Box::pin(self.read_in_rounds(&gets)).await?;
-        Ok(Answer::TransactGetItems { items, consumed })
+        Ok(ApiAnswer::TransactGetItems { items, consumed })
     }
 
-    pub(super) async fn transact_write(&self, write: TransactWrite) -> Result<Answer, ApiError> {
+    pub(super) async fn transact_write(&self, write: TransactWrite) -> Result<ApiAnswer, ApiError> {
         self.router.await_clock().await?;
         let bytes = size::of_transaction(&write);
         let (write, fingerprint) = workers::run(bytes, move || with_fingerprint(write)).await?;
@@ -92,7 +92,7 @@ impl Service {
                     return Box::pin(self.answer_repeated(&write)).await;
                 }
                 consumed.retain(|_| !hides_cost);
-                return Ok(Answer::TransactWriteItems { collections, consumed });
+                return Ok(ApiAnswer::TransactWriteItems { collections, consumed });
             }
             retries.redirected(&self.router).await?;
         }

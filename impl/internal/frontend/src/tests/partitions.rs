@@ -126,8 +126,10 @@ impl Shop {
             Operation::Split { source, epoch, after, birth: initial_config }
         };
         let answer = self.other.write_in(group, fork.into()).await;
-        let is_forked =
-            matches!(answer, Ok(Some(request::Answer::Partition(partition::Answer::Forked(_)))));
+        let is_forked = matches!(
+            answer,
+            Ok(Some(request::TableAnswer::Partition(partition::PartitionAnswer::Forked(_))))
+        );
         assert!(is_forked, "{answer:?}");
     }
 

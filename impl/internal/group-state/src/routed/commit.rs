@@ -7,7 +7,7 @@ use ringleader_protocols::host::GroupId;
 use ringleader_protocols::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
 use ringleader_table::partition::token_of;
 use ringleader_table::request;
-use ringleader_table::two_phase::{Answer, Location, Operation, RequestToken};
+use ringleader_table::two_phase::{Location, Operation, RequestToken, TwoPhaseAnswer};
 use std::collections::BTreeMap;
 
 /// One attempt of a write transaction, as its coordinator or its recovery sees it.
@@ -24,8 +24,8 @@ pub struct Transaction {
     pub(super) earliest_ms: Option<u64>,
 }
 
-fn own_answer<R: Routing>(answer: request::Answer) -> Result<Answer, R::Error> {
-    let request::Answer::TwoPhase(answer) = answer else {
+fn own_answer<R: Routing>(answer: request::TableAnswer) -> Result<TwoPhaseAnswer, R::Error> {
+    let request::TableAnswer::TwoPhase(answer) = answer else {
         return Err(R::error(Failure::NotUnderstood));
     };
     Ok(answer)
@@ -50,19 +50,21 @@ impl<'t> Destination<'t> {
     }
 
     /// Sends the operation, with the same result as [`Routing::write`]. If the table no longer
-    /// exists, returns [`Answer::OtherTable`], because its locks were deleted with it.
+    /// exists, returns [`TwoPhaseAnswer::OtherTable`], because its locks were deleted with it.
     async fn write<R: Routing>(
         self,
         router: &R,
         operation: Operation,
-    ) -> Result<Option<request::Answer>, R::Error> {
+    ) -> Result<Option<request::TableAnswer>, R::Error> {
         let group = match self {
             Self::Owner(group) => group,
             Self::Home(name, id) if table_id(router, name).await? == Some(id) => {
                 router.check_map(name).await;
                 router.home(name)
             }
-            Self::Home(..) => return Ok(Some(request::Answer::TwoPhase(Answer::OtherTable))),
+            Self::Home(..) => {
+                return Ok(Some(request::TableAnswer::TwoPhase(TwoPhaseAnswer::OtherTable)));
+            }
         };
         router.write(group, request::Operation::TwoPhase(operation)).await
     }
@@ -90,7 +92,7 @@ impl Transaction {
         router: &R,
         mut waiting: Parts,
         operation: impl Fn(Parts) -> Operation,
-    ) -> Vec<(Parts, Result<Answer, R::Error>)> {
+    ) -> Vec<(Parts, Result<TwoPhaseAnswer, R::Error>)> {
         let (mut answers, mut retries) = (Vec::new(), R::Retries::default());
         loop {
             let mut shares: BTreeMap<Destination<'_>, Vec<usize>> = BTreeMap::new();
@@ -171,7 +173,7 @@ impl Transaction {
             None => Operation::Decide { transaction, proposal, items, token },
         };
         let mut answer = self.ask_primary(router, decide.clone()).await?;
-        if answer == Answer::OtherTable {
+        if answer == TwoPhaseAnswer::OtherTable {
             // The answer may have come from a later table with the same name. Only the home group
             // knows what became of the primary's table.
             let table = &self.items[0].table;
@@ -180,9 +182,9 @@ impl Transaction {
             let stale = || R::error(Failure::StaleMap(format!("the table {table}")));
             answer = own_answer::<R>(of_home.ok_or_else(stale)?)?;
         }
-        if let Answer::Decided(decision, finished, unix_ms) = answer {
+        if let TwoPhaseAnswer::Decided(decision, finished, unix_ms) = answer {
             Ok((decision, finished, unix_ms))
-        } else if answer == Answer::OtherTable {
+        } else if answer == TwoPhaseAnswer::OtherTable {
             Ok((Decision::Abort, Parts::from_iter([0]), 0))
         } else {
             Err(R::error(Failure::NotUnderstood))
@@ -204,7 +206,7 @@ impl Transaction {
         &self,
         router: &R,
         operation: Operation,
-    ) -> Result<Answer, R::Error> {
+    ) -> Result<TwoPhaseAnswer, R::Error> {
         let operation = request::Operation::TwoPhase(operation);
         if let Some(holder) = self.holder
             && let Some(answer) = router.write(holder, operation.clone()).await?

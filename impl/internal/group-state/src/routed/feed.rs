@@ -9,7 +9,7 @@ use super::{Failure, Routing};
 use ringleader_item::{TableId, TableName};
 use ringleader_protocols::changes::Handover;
 use ringleader_protocols::keyspace::range::Token;
-use ringleader_table::changes::{Answer, Batch, Delivery, Found, Operation, Read, Work};
+use ringleader_table::changes::{Batch, ChangesAnswer, Delivery, Found, Operation, Read, Work};
 use ringleader_table::request;
 
 /// The maximum number of index partitions that one group writes to concurrently.
@@ -112,7 +112,7 @@ async fn deliver_part<R: Routing>(
     while !part.updates.is_empty() {
         let target = (table, Some(&part.index.name), part.covered.first());
         let operation = request::Operation::Changes(Operation::Deliver(part.clone()));
-        let request::Answer::Changes(Answer::Delivered(owned)) =
+        let request::TableAnswer::Changes(ChangesAnswer::Delivered(owned)) =
             router.write_at(target, &operation).await?
         else {
             // Either the index was deleted and this partition has yet to learn of it, or the cached

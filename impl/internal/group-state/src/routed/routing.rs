@@ -7,7 +7,7 @@ use super::Failure;
 use ringleader_item::{Get, IndexName, Refusal, TableId, TableName};
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
-use ringleader_table::request::{Answer, Found, Operation, Read};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
 
 /// A router, which caches the map of partitions and sends requests to their groups.
 pub trait Routing {
@@ -47,7 +47,7 @@ pub trait Routing {
         &self,
         group: GroupId,
         operation: Operation,
-    ) -> impl Future<Output = Result<Option<Answer>, Self::Error>>;
+    ) -> impl Future<Output = Result<Option<TableAnswer>, Self::Error>>;
 
     /// Sends an operation to the group that owns a token of a table or of its global index, and
     /// follows redirects. The operation is evaluated at most once.
@@ -55,7 +55,7 @@ pub trait Routing {
         &self,
         target: (&TableName, Option<&IndexName>, Token),
         operation: &Operation,
-    ) -> impl Future<Output = Result<Answer, Self::Error>>;
+    ) -> impl Future<Output = Result<TableAnswer, Self::Error>>;
 
     /// Performs a strong read, which waits for locks. A stale map and a rejection are reported as
     /// by [`Routing::write`].

@@ -6,7 +6,7 @@ use ringleader_item::{
 };
 use ringleader_protocols::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
 use ringleader_table::partition::Schema;
-use ringleader_table::two_phase::{self, Answer, Operation};
+use ringleader_table::two_phase::{self, Operation, TwoPhaseAnswer};
 use std::collections::BTreeMap;
 
 /// The result of an attempt that was not canceled and did not fail.
@@ -43,11 +43,11 @@ impl<R: Routing> Votes<R> {
     }
 
     /// Records the answer to a prepare. Returns whether its parts are now locked.
-    fn add(&mut self, parts: Parts, answer: Result<Answer, R::Error>) -> bool {
+    fn add(&mut self, parts: Parts, answer: Result<TwoPhaseAnswer, R::Error>) -> bool {
         match answer {
             Ok(
-                Answer::Prepared(consumed, collections)
-                | Answer::PreparedAt(consumed, collections, _),
+                TwoPhaseAnswer::Prepared(consumed, collections)
+                | TwoPhaseAnswer::PreparedAt(consumed, collections, _),
             ) => {
                 self.consumed.extend(consumed);
                 for (table, some) in collections {
@@ -55,10 +55,12 @@ impl<R: Routing> Votes<R> {
                 }
                 return true;
             }
-            Ok(Answer::Cancelled(reasons)) => self.reasons.extend(parts.iter().zip(reasons)),
-            Ok(Answer::Repeated) => self.is_repeated = true,
-            Ok(Answer::BelowFloor(floor)) => self.again = Some(floor.0),
-            Ok(Answer::OtherTable) => self.again = self.again.or(Some(0)),
+            Ok(TwoPhaseAnswer::Cancelled(reasons)) => {
+                self.reasons.extend(parts.iter().zip(reasons));
+            }
+            Ok(TwoPhaseAnswer::Repeated) => self.is_repeated = true,
+            Ok(TwoPhaseAnswer::BelowFloor(floor)) => self.again = Some(floor.0),
+            Ok(TwoPhaseAnswer::OtherTable) => self.again = self.again.or(Some(0)),
             Ok(_) => self.error = Some(R::error(Failure::NotUnderstood)),
             // The primary's group checks the request token, so its error takes precedence.
             Err(error) if self.error.is_none() || parts.contains(0) => self.error = Some(error),
@@ -131,7 +133,7 @@ impl Transaction {
                 token: self.token.clone(),
             };
             for (parts, answer) in self.send(router, all, prepare).await {
-                if let Ok(Answer::PreparedAt(.., earliest_ms)) = answer {
+                if let Ok(TwoPhaseAnswer::PreparedAt(.., earliest_ms)) = answer {
                     self.earliest_ms = self.earliest_ms.max(Some(earliest_ms));
                 }
                 self.coordinator.prepared(parts, votes.add(parts, answer));

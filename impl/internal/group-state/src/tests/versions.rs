@@ -13,7 +13,7 @@ use ringleader_item::{
 };
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_replica::ReplicatedState;
-use ringleader_table::request::{Answer, Command, Found, Operation, Session, Version};
+use ringleader_table::request::{Command, Found, Operation, Session, TableAnswer, Version};
 use ringleader_table::wire::{v1, v2, v3};
 
 fn songs() -> TableName {
@@ -76,7 +76,7 @@ fn a_request_of_version_1_gets_no_options_also_inside_a_later_version() {
     for (index, operation, warm) in [(2, old, None), (3, new, Some(20_000))] {
         let entry = encode(&(VERSION_3_TAG, v3::Command::new(operation, 0))).unwrap();
         let answer = codec::decode_answer(state.apply(LogIndex(index), &entry).unwrap().as_bytes());
-        let Ok(Answer::Table(table)) = answer else { panic!("{answer:?}") };
+        let Ok(TableAnswer::Table(table)) = answer else { panic!("{answer:?}") };
         assert_eq!(table.options.capacity.warm.read, warm);
     }
     let old = v2::Read::Base(v1::Read::Table(songs()));
@@ -114,7 +114,7 @@ fn a_token_outlasts_a_doubted_gap_by_its_own_ten_minutes() {
         command.held_gap_ms = gap_ms;
         let (head, answer) = apply(command);
         assert!(gap_ms == 0 || head == [&[0x87][..], &gap_ms.to_le_bytes()].concat());
-        matches!(answer, Answer::Rejected(_))
+        matches!(answer, TableAnswer::Rejected(_))
     };
     assert!(!is_known("before", MINUTE, 0));
     assert!(!is_known("after", GAP + 2 * MINUTE, GAP));
@@ -131,7 +131,7 @@ fn a_home_group_numbers_its_tables_from_the_first_creation_with_a_generation() {
         index += 1;
         let entry = codec::encode_command(Command::new(operation, 0)).unwrap();
         let answer = codec::decode_answer(state.apply(LogIndex(index), &entry).unwrap().as_bytes());
-        let Ok(Answer::Table(table)) = answer else { panic!("{answer:?}") };
+        let Ok(TableAnswer::Table(table)) = answer else { panic!("{answer:?}") };
         table.options.generation.map(|it| (it.era.0, it.number))
     };
     let in_era = |era: Option<u64>| {

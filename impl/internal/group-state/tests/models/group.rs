@@ -11,7 +11,7 @@ use crate::schema;
 use ringleader_protocols::host::GroupId;
 use ringleader_table::Records;
 use ringleader_table::Tables;
-use ringleader_table::request::{Answer, Command, Found, Read};
+use ringleader_table::request::{Command, Found, Read, TableAnswer};
 use rustc_hash::FxHashMap;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) enum Request {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Reply {
-    Answer(Answer),
+    Answer(TableAnswer),
     Found(Found),
     /// The request has timed out, or has no answer.
     None,

@@ -13,7 +13,7 @@ use ringleader_protocols::resend::{Delivery, Failure, Next};
 use ringleader_protocols::transaction::TransactionId;
 use ringleader_table::changes::{self, Batch, Work};
 use ringleader_table::partition::{self, Child, Schema, SchemaChange};
-use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session};
+use ringleader_table::request::{Command, Found, Operation, Read, Session, TableAnswer};
 use ringleader_table::two_phase::Unfinished;
 
 /// Enough redirects to get from a deleted table to the home group, and from there past two splits.
@@ -127,7 +127,7 @@ async fn is_redirected(router: &Router, group: GroupId, command: &Command) -> bo
 async fn send_schema(router: &Router, change: &SchemaChange, mut waiting: Vec<Child>) {
     while let Some(child) = waiting.pop() {
         let operation = partition::Operation::SetSchema(Box::new(change.clone()));
-        let Ok(Some(Answer::Partition(partition::Answer::SchemaSet(children)))) =
+        let Ok(Some(TableAnswer::Partition(partition::PartitionAnswer::SchemaSet(children)))) =
             router.write(child.group, operation.into()).await
         else {
             return;

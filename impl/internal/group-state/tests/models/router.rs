@@ -13,7 +13,7 @@ use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::Owners;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_table::partition::Placement;
-use ringleader_table::request::{Answer, Found, Operation, Read};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,14 +88,14 @@ impl Router {
         &self,
         group: GroupId,
         request: Request,
-    ) -> Result<Option<Answer>, Error> {
+    ) -> Result<Option<TableAnswer>, Error> {
         match self.call(group, request).await {
-            Reply::Answer(Answer::Moved(redirect)) => {
+            Reply::Answer(TableAnswer::Moved(redirect)) => {
                 let table = &redirect.schema.description.definition.name;
                 self.map.borrow_mut().learn(group, table, &redirect.placement);
                 Ok(None)
             }
-            Reply::Answer(Answer::Rejected(rejection)) => self.rejected(group, rejection),
+            Reply::Answer(TableAnswer::Rejected(rejection)) => self.rejected(group, rejection),
             Reply::Answer(answer) => Ok(Some(answer)),
             Reply::Found(_) | Reply::None => Err(Error::Failed(Failure::OutcomeUnknown)),
         }
@@ -162,7 +162,11 @@ impl Routing for Router {
         self.map.borrow().owners(table, Some(index)).map_or(vec![KeyRange::EVERYTHING], ranges)
     }
 
-    async fn write(&self, group: GroupId, operation: Operation) -> Result<Option<Answer>, Error> {
+    async fn write(
+        &self,
+        group: GroupId,
+        operation: Operation,
+    ) -> Result<Option<TableAnswer>, Error> {
         self.send(group, schema::command(operation)).await
     }
 
@@ -170,7 +174,7 @@ impl Routing for Router {
         &self,
         (table, index, token): (&TableName, Option<&IndexName>, Token),
         operation: &Operation,
-    ) -> Result<Answer, Error> {
+    ) -> Result<TableAnswer, Error> {
         let mut retries = 0;
         loop {
             let group = self.owner(table, index, token);

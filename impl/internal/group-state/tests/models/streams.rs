@@ -10,7 +10,7 @@ use ringleader_item::{ChangeRecord, PackedItem, Put, Stream, StreamView, TableId
 use ringleader_protocols::changes::{Shard, ShardId};
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_table::partition::{self, Source};
-use ringleader_table::request::{Answer, Command, Found, Operation, Read};
+use ringleader_table::request::{Command, Found, Operation, Read, TableAnswer};
 use ringleader_table::{Tables, changes};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -39,7 +39,11 @@ struct Served {
     seen: [u8; 3],
 }
 
-fn execute(tables: &mut Tables<Forking>, operation: impl Into<Operation>, clock: u64) -> Answer {
+fn execute(
+    tables: &mut Tables<Forking>,
+    operation: impl Into<Operation>,
+    clock: u64,
+) -> TableAnswer {
     tables.execute(tables.applied().next(), &Command::new(operation, clock)).unwrap()
 }
 

@@ -28,7 +28,7 @@ use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::transaction::{Decision, TransactionId};
 use ringleader_table::partition::{Schema, Source};
-use ringleader_table::request::{Answer, Found, Operation, Read};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
 use ringleader_table::two_phase;
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -177,8 +177,10 @@ impl Transactions {
             return None;
         };
         let of_session = command.session.map(|it| Sender::Client(it.id.try_into().unwrap()));
-        if let (Answer::Written(_) | Answer::AllWritten { .. }, Some(Sender::Client(client))) =
-            (answer, of_session.or(event.sender))
+        if let (
+            TableAnswer::Written(_) | TableAnswer::AllWritten { .. },
+            Some(Sender::Client(client)),
+        ) = (answer, of_session.or(event.sender))
         {
             let write = self.clients[client].write()?;
             if self.has_committed(state, write) {
@@ -186,14 +188,15 @@ impl Transactions {
             }
             state.commit(client, write);
         }
-        let (Operation::TwoPhase(step), Answer::TwoPhase(answer)) = (&command.operation, answer)
+        let (Operation::TwoPhase(step), TableAnswer::TwoPhase(answer)) =
+            (&command.operation, answer)
         else {
             return None;
         };
         match (step, answer) {
             (
                 two_phase::Operation::Decide { transaction, proposal, .. },
-                two_phase::Answer::Decided(Decision::Commit, ..),
+                two_phase::TwoPhaseAnswer::Decided(Decision::Commit, ..),
             ) => {
                 let client = usize::try_from(transaction.number - 1).unwrap();
                 if !state.committed.contains(&client) {
@@ -203,11 +206,11 @@ impl Transactions {
                 }
                 (*proposal == Decision::Abort).then_some(Situation::RecoveryFinishesCommit)
             }
-            (two_phase::Operation::Decide { .. }, two_phase::Answer::OtherTable) => {
+            (two_phase::Operation::Decide { .. }, two_phase::TwoPhaseAnswer::OtherTable) => {
                 Some(Situation::PrimaryTableGone)
             }
-            (_, two_phase::Answer::BelowFloor(_)) => Some(Situation::PrepareBelowFloor),
-            (_, two_phase::Answer::Cancelled(_)) => Some(Situation::Cancelled),
+            (_, two_phase::TwoPhaseAnswer::BelowFloor(_)) => Some(Situation::PrepareBelowFloor),
+            (_, two_phase::TwoPhaseAnswer::Cancelled(_)) => Some(Situation::Cancelled),
             _ => None,
         }
     }

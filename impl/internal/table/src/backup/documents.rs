@@ -1,7 +1,7 @@
 //! Named text documents that the backup coordinator stores. A single revision number counts the
 //! changes to all of them.
 
-use super::{Answer, Found};
+use super::{BackupAnswer, Found};
 use crate::state::changes::damaged;
 use crate::state::journal::DOCUMENTS;
 use crate::state::limits::BACKGROUND_BYTES_MAX;
@@ -23,9 +23,9 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         revision: u64,
         changes: &[(String, Option<String>)],
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         if revision != self.revision()? {
-            return Ok(Answer::Stale);
+            return Ok(BackupAnswer::Stale);
         }
         for (name, text) in changes {
             match text {
@@ -34,7 +34,7 @@ impl<E: Engine> Tables<E> {
             }
         }
         batch.put(vec![DOCUMENTS], (revision + 1).to_be_bytes().to_vec());
-        Ok(Answer::Done)
+        Ok(BackupAnswer::Done)
     }
 
     pub(super) fn documents(&self, after: &str) -> Result<Found, Stop<E::Error>> {

@@ -1,6 +1,6 @@
 //! Copying the items of a table, and loading those of a restored or imported one.
 
-use super::{Answer, Found, Span};
+use super::{BackupAnswer, Found, Span};
 use crate::request::partition::{Source, token_of};
 use crate::state::limits::REPLACED_BYTES_MAX;
 use crate::state::limits::TASK_KEYS_MAX;
@@ -51,10 +51,10 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         (name, id): (&TableName, TableId),
         items: &[PackedItem],
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         let table = self.find(name)?;
         if table.id != id || !table.is_loading() {
-            return Ok(Answer::Stale);
+            return Ok(BackupAnswer::Stale);
         }
         // Ignore any configured index lag, so that the indexes are complete when the table becomes
         // available.
@@ -70,7 +70,7 @@ impl<E: Engine> Tables<E> {
             let old = self.stored(&key)?;
             self.commit_item(batch, table, Cause::Client, (old.as_ref(), Some(new)))?;
         }
-        Ok(Answer::Done)
+        Ok(BackupAnswer::Done)
     }
 
     /// Loads a prefix of `items`, stopping once the items that they replace reach
@@ -80,7 +80,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         (name, id): (&TableName, TableId),
         items: &[PackedItem],
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         let (schema, mut count, mut bytes) = (&self.find(name)?.definition.key_schema, 0, 0);
         while let Some(item) = items.get(count).filter(|_| bytes < REPLACED_BYTES_MAX) {
             let key = schema.key_of_item(item).map_err(Refusal::Key)?;
@@ -88,8 +88,8 @@ impl<E: Engine> Tables<E> {
             count += 1;
         }
         let answer = self.load_items(batch, (name, id), &items[..count])?;
-        Ok(if answer == Answer::Done && count < items.len() {
-            Answer::Loaded(count)
+        Ok(if answer == BackupAnswer::Done && count < items.len() {
+            BackupAnswer::Loaded(count)
         } else {
             answer
         })
@@ -99,8 +99,8 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         id: TableId,
-    ) -> Result<Answer, Stop<E::Error>> {
-        let Some(table) = self.live(id) else { return Ok(Answer::Stale) };
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
+        let Some(table) = self.live(id) else { return Ok(BackupAnswer::Stale) };
         if table.is_loading() {
             let mut table = self.find_to_change(batch, &table.definition.name)?.clone();
             if let Some(origin) = &mut table.options.origin {
@@ -108,13 +108,13 @@ impl<E: Engine> Tables<E> {
             }
             set_table(batch, table);
         }
-        Ok(Answer::Done)
+        Ok(BackupAnswer::Done)
     }
 
-    pub(super) fn discard(&self, batch: &mut WriteBatch, id: TableId) -> Answer {
+    pub(super) fn discard(&self, batch: &mut WriteBatch, id: TableId) -> BackupAnswer {
         let loading = self.live(id).filter(|table| table.is_loading() && self.is_home_of(id));
-        let Some(table) = loading else { return Answer::Stale };
+        let Some(table) = loading else { return BackupAnswer::Stale };
         self.begin_deletion(batch, table);
-        Answer::Done
+        BackupAnswer::Done
     }
 }

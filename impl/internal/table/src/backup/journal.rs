@@ -1,6 +1,6 @@
 //! Sealing, reading and releasing the journal of a table.
 
-use super::{Answer, Found, Journal, Phase, SeriesId, Status};
+use super::{BackupAnswer, Found, Journal, Phase, SeriesId, Status};
 use crate::request::partition::Source;
 use crate::state::changes::decode;
 use crate::state::journal::Journals;
@@ -31,7 +31,7 @@ impl<E: Engine> Tables<E> {
         until_ms: u64,
         (sealed_ms, archived): (u64, u64),
         bytes_max: u64,
-    ) -> Answer {
+    ) -> BackupAnswer {
         let journal = self.journals.get_mut(batch, series.table);
         if journal.series < series.number {
             (journal.series, journal.phase) = (series.number, Phase::Open);
@@ -56,7 +56,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         series: SeriesId,
         below: u64,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         let mut journal = *self.journals.get_mut(batch, series.table);
         let (released, mut bytes) = (journal.first..below.min(journal.next), 0);
         if journal.series == series.number && !released.is_empty() {
@@ -77,7 +77,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         series: SeriesId,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         let journal = self.journals.get_mut(batch, series.table);
         if journal.series <= series.number {
             (journal.series, journal.phase) = (series.number, Phase::Closed);
@@ -85,8 +85,8 @@ impl<E: Engine> Tables<E> {
         self.release(batch, series, u64::MAX)
     }
 
-    pub(super) fn unguard(&self, batch: &mut WriteBatch, series: SeriesId) -> Answer {
-        let Some(table) = self.live(series.table) else { return Answer::Stale };
+    pub(super) fn unguard(&self, batch: &mut WriteBatch, series: SeriesId) -> BackupAnswer {
+        let Some(table) = self.live(series.table) else { return BackupAnswer::Stale };
         let journal = self.journals.get_mut(batch, table.id);
         if may_unguard(journal.series, series.number) && self.is_home_of(table.id) {
             journal.is_guarded = false;
@@ -94,29 +94,29 @@ impl<E: Engine> Tables<E> {
                 self.begin_deletion(batch, table);
             }
         }
-        Answer::Done
+        BackupAnswer::Done
     }
 
-    pub(super) fn freeze(&self, batch: &mut WriteBatch, table: TableId) -> Answer {
+    pub(super) fn freeze(&self, batch: &mut WriteBatch, table: TableId) -> BackupAnswer {
         if self.live(table).is_none() {
-            return Answer::Stale;
+            return BackupAnswer::Stale;
         }
         Journals::set_freezing(batch, table);
         self.journals.get_mut(batch, table).is_deleting |= !self.is_home_of(table);
         self.status_after(batch, table)
     }
 
-    pub(super) fn thaw(&self, batch: &mut WriteBatch, table: TableId) -> Answer {
+    pub(super) fn thaw(&self, batch: &mut WriteBatch, table: TableId) -> BackupAnswer {
         if self.live(table).is_none() {
-            return Answer::Stale;
+            return BackupAnswer::Stale;
         }
         self.journals.get_mut(batch, table).is_deleting &= self.is_home_of(table);
         self.status_after(batch, table)
     }
 
-    fn status_after(&self, batch: &mut WriteBatch, table: TableId) -> Answer {
+    fn status_after(&self, batch: &mut WriteBatch, table: TableId) -> BackupAnswer {
         let clock = batch.journals.clock.unwrap_or(self.journals.clock);
-        Answer::Status(self.status(table, *self.journals.get_mut(batch, table), clock))
+        BackupAnswer::Status(self.status(table, *self.journals.get_mut(batch, table), clock))
     }
 
     pub(super) fn status(&self, table: TableId, journal: Journal, clock: Clock) -> Box<Status> {

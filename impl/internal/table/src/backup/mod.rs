@@ -23,14 +23,14 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         operation: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<BackupAnswer, Stop<E::Error>> {
         match *operation {
             Operation::Seal { series, .. }
             | Operation::Release(series, _)
             | Operation::Close(series)
                 if self.live(series.table).is_none() =>
             {
-                Ok(Answer::Stale)
+                Ok(BackupAnswer::Stale)
             }
             Operation::Seal { series, until_ms, sealed_ms, archived, bytes_max } => {
                 Ok(self.seal(batch, series, until_ms, (sealed_ms, archived), bytes_max))

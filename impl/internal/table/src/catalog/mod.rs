@@ -2,7 +2,7 @@
 
 mod update;
 
-use crate::request::{Answer, Found};
+use crate::request::{Found, TableAnswer};
 use crate::state::counts::{Change as CountChange, Counted};
 use crate::state::ownership::Partitioning;
 use crate::state::tasks::{Task, TaskKind};
@@ -142,7 +142,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         tag: &TagTable,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         let mut table = self.find_to_change(batch, &tag.table)?.clone();
         let tags = &mut table.description.definition.tags;
         tags.extend(tag.tags.iter().map(|(key, value)| (key.clone(), value.clone())));
@@ -150,25 +150,25 @@ impl<E: Engine> Tables<E> {
             return Err(Refusal::Change(TableChangeError::TooManyTags).into());
         }
         set_table(batch, table);
-        Ok(Answer::Done)
+        Ok(TableAnswer::Done)
     }
 
     pub(crate) fn untag(
         &self,
         batch: &mut WriteBatch,
         untag: &UntagTable,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         let mut table = self.find_to_change(batch, &untag.table)?.clone();
         table.description.definition.tags.retain(|key, _| !untag.keys.contains(key));
         set_table(batch, table);
-        Ok(Answer::Done)
+        Ok(TableAnswer::Done)
     }
 
     pub(crate) fn update_time_to_live(
         &self,
         batch: &mut WriteBatch,
         update: &UpdateTimeToLive,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         self.check_not_loading(&update.table)?;
         let mut table = self.find_to_change(batch, &update.table)?.clone();
         let id = table.id;
@@ -198,7 +198,7 @@ impl<E: Engine> Tables<E> {
             }
         }
         set_table(batch, table);
-        Ok(Answer::Done)
+        Ok(TableAnswer::Done)
     }
 
     /// Refuses to change a table that a restore or an import is filling, or a replica that is leaving.

@@ -54,7 +54,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         operation: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<CheckAnswer, Stop<E::Error>> {
         match operation {
             Operation::Fingerprint(id, keys) => {
                 batch.fingerprints = Some((*id, self.fingerprint(keys)?));
@@ -66,7 +66,7 @@ impl<E: Engine> Tables<E> {
             }
             Operation::Redate => self.retimestamp(batch)?,
         }
-        Ok(Answer::Done)
+        Ok(CheckAnswer::Done)
     }
 
     pub(crate) fn read_check(&self, read: &Read) -> Result<Found, Stop<E::Error>> {

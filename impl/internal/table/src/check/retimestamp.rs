@@ -2,7 +2,7 @@
 //! own. Without a correction, one timestamp from the future would be given to all later writes
 //! until that time arrives, and their records would be kept just as long.
 
-use super::{Answer, Operation, PAGE_KEYS_MAX};
+use super::{CheckAnswer, Operation, PAGE_KEYS_MAX};
 use crate::changes::record::Header;
 use crate::request;
 use crate::state::limits::{BACKGROUND_BYTES_MAX, PROPAGATED_MAX};
@@ -44,10 +44,10 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: TableId,
         from: u64,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<CheckAnswer, Stop<E::Error>> {
         let (now, head) = (batch.context.now_unix_ms, self.changes.head(table));
         if head.log.unix_ms() <= now.saturating_add(AHEAD_MAX_MS) {
-            return Ok(Answer::Done);
+            return Ok(CheckAnswer::Done);
         }
         let (mut count, mut bytes, mut next) = (0, 0, None);
         self.visit_records(table, from.max(head.trimmed)..head.log.next(), &mut |stored| {
@@ -64,13 +64,13 @@ impl<E: Engine> Tables<E> {
             Ok(true)
         })?;
         if let Some(next) = next {
-            return Ok(Answer::Continue(Operation::RedateRecords(table, next)));
+            return Ok(CheckAnswer::Continue(Operation::RedateRecords(table, next)));
         }
         let head = self.changes.head_mut(batch, table);
         head.log.reset_time(now);
         head.oldest_unix_ms = head.oldest_unix_ms.map(|it| it.min(now));
         batch.falls_due(0);
-        Ok(Answer::Done)
+        Ok(CheckAnswer::Done)
     }
 
     pub(super) fn retimestamp(&self, batch: &mut WriteBatch) -> Result<(), Stop<E::Error>> {

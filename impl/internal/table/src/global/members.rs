@@ -1,7 +1,7 @@
 //! Adding and removing replicas. The view of the replicas is part of the table's schema, and
 //! reaches the partitions together with the schema.
 
-use super::{Answer, Replica, settings};
+use super::{GlobalAnswer, Replica, settings};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch};
 use ringleader_item::{Refusal, Replication, Security, StreamChange, StreamView, TableId};
@@ -24,7 +24,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         (own, id, here): (&Replica, TableId, &str),
         (member, region): &(MemberId, String),
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         self.check_not_loading(&own.table)?;
         let mut table = self.find_to_change(batch, &own.table)?.clone();
         // As on AWS, making a table global enables a stream if it has none.
@@ -59,7 +59,7 @@ impl<E: Engine> Tables<E> {
         })?;
         table.options.replication = Some(Box::new(replication.with(membership)));
         set_table(batch, table);
-        Ok(Answer::Done)
+        Ok(GlobalAnswer::Done)
     }
 
     pub(super) fn remove_member(
@@ -67,7 +67,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: &Table,
         removal: Removal,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         self.change_members(batch, table, |replication, guard| {
             let mut membership = replication.membership();
             let fate = membership.remove(removal, guard);
@@ -81,7 +81,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: &Table,
         other: &Replication,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         self.change_members(batch, table, |replication, guard| {
             let fate = replication.membership().merge(&other.view, guard);
             replication.merge(other);
@@ -111,9 +111,11 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         old: &Table,
         change: impl FnOnce(&mut Replication, Guard) -> Fate,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         let mut table = old.clone();
-        let Some(replication) = &mut table.options.replication else { return Ok(Answer::Done) };
+        let Some(replication) = &mut table.options.replication else {
+            return Ok(GlobalAnswer::Done);
+        };
         let fate = change(replication, guard_of(old));
         table.options.replication.take_if(|_| fate != Fate::Global);
         if table.options != old.options {
@@ -121,10 +123,10 @@ impl<E: Engine> Tables<E> {
             set_table(batch, table.clone());
         }
         if fate != Fate::Deleted {
-            return Ok(Answer::Done);
+            return Ok(GlobalAnswer::Done);
         }
         assert!(!table.definition.deletion_protection, "GLOBAL-10: a protected table is deleted");
         self.delete_when_archived(batch, &table);
-        Ok(Answer::Deleted)
+        Ok(GlobalAnswer::Deleted)
     }
 }

@@ -87,7 +87,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         Operation { replica, step }: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         match (step, self.share_of(replica)) {
             (Step::Invite { table, here, member }, _) => {
                 return self.invite(batch, (replica, *table, here), member);
@@ -120,7 +120,9 @@ impl<E: Engine> Tables<E> {
                     if matches!(step, Step::Apply(..)) { usize::MAX } else { REPLACED_BYTES_MAX };
                 return self.apply_records(batch, (table, &stored.outbox), records, bytes_max);
             }
-            (Step::Apply(..) | Step::ApplySome(..), _) | (_, None) => return Ok(Answer::Stale),
+            (Step::Apply(..) | Step::ApplySome(..), _) | (_, None) => {
+                return Ok(GlobalAnswer::Stale);
+            }
             (Step::Acknowledge(peer, receipt), Some((table, _))) => {
                 self.outbox_mut(batch, table.id).outbox.acknowledge(*peer, receipt);
                 self.trim_log(batch, table.id)?;
@@ -148,7 +150,7 @@ impl<E: Engine> Tables<E> {
                 stored.sweep = Some(Vec::new());
             }
         }
-        Ok(Answer::Done)
+        Ok(GlobalAnswer::Done)
     }
 
     pub(crate) fn read_global(&self, read: &Read) -> Result<Found, Stop<E::Error>> {

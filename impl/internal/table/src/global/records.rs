@@ -1,6 +1,6 @@
 //! Reading records for another region, applying its records, and deleting what all regions have.
 
-use super::{Answer, Found, Record};
+use super::{Found, GlobalAnswer, Record};
 use crate::request::partition::{Source, token_of};
 use crate::state::changes::{damaged, decode};
 use crate::state::limits::{BACKGROUND_BYTES_MAX, TASK_KEYS_MAX};
@@ -107,7 +107,7 @@ impl<E: Engine> Tables<E> {
         (table, outbox): (&Table, &Outbox),
         records: &[Record],
         replaced_bytes_max: usize,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<GlobalAnswer, Stop<E::Error>> {
         for Record { key, item, .. } in records {
             if let Some(item) = item {
                 let own = table.definition.key_schema.key_of_item(item).map_err(Refusal::Key)?;
@@ -148,7 +148,7 @@ impl<E: Engine> Tables<E> {
                 (*stamp, *item) = (Some(record.stamp), record.item.clone());
             }
         }
-        Ok(if locked.is_empty() { Answer::Done } else { Answer::Locked(locked) })
+        Ok(if locked.is_empty() { GlobalAnswer::Done } else { GlobalAnswer::Locked(locked) })
     }
 
     /// Deletes some of the records that every peer has.

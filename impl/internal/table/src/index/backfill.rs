@@ -7,7 +7,7 @@
 
 use super::entry::Version;
 use crate::changes::record::{BACKLOG_BYTES_MAX, Change};
-use crate::request::changes::{Answer, IndexId};
+use crate::request::changes::{ChangesAnswer, IndexId};
 use crate::state::changes::{Backfill, damaged, decode, filled_prefix, with_token};
 use crate::state::limits::TASK_KEYS_MAX;
 use crate::state::record::encode;
@@ -112,12 +112,12 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         index: &IndexId,
         range: KeyRange,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<ChangesAnswer, Stop<E::Error>> {
         let Some(table) = self.table_of(index).filter(|_| self.is_home_of(index.table)) else {
-            return Ok(Answer::Done);
+            return Ok(ChangesAnswer::Done);
         };
         if !table.is_backfilling(&index.name) {
-            return Ok(Answer::Done);
+            return Ok(ChangesAnswer::Done);
         }
         let prefix = filled_prefix(index.table, &index.name);
         let mut ranges = BTreeMap::new();
@@ -131,7 +131,7 @@ impl<E: Engine> Tables<E> {
         let value = encode(last);
         if !cover_everything(&ranges) {
             batch.put(with_token(&prefix, range.first()), value);
-            return Ok(Answer::Done);
+            return Ok(ChangesAnswer::Done);
         }
         self.delete_under(batch, &prefix)?;
         let mut table = self.find_to_change(batch, &table.definition.name)?.clone();
@@ -142,7 +142,7 @@ impl<E: Engine> Tables<E> {
             .entry(index.name.clone())
             .and_modify(|it| it.active_since = Some(version));
         set_table(batch, table);
-        Ok(Answer::Done)
+        Ok(ChangesAnswer::Done)
     }
 }
 

@@ -1,7 +1,7 @@
 //! An index partition's side of feeding global indexes: it applies each update once.
 
 use super::entry::Entry;
-use crate::request::changes::{Answer, Delivery, IndexId};
+use crate::request::changes::{ChangesAnswer, Delivery, IndexId};
 use crate::request::partition::Source;
 use crate::state::changes::{decode, watermarks_prefix, with_token};
 use crate::state::record::encode;
@@ -20,14 +20,16 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         delivery: &Delivery,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<ChangesAnswer, Stop<E::Error>> {
         let IndexId { table, ref name, .. } = delivery.index;
         self.check_not_deleted(table)?;
-        let Some(schema) = self.table_of(&delivery.index) else { return Ok(Answer::NotDelivered) };
+        let Some(schema) = self.table_of(&delivery.index) else {
+            return Ok(ChangesAnswer::NotDelivered);
+        };
         let source = Source::new(table, Some(name.clone()));
         self.check_owner(schema, &source, delivery.covered.first())?;
         let Some(owned) = self.owned_range(table, Some(name)) else {
-            return Ok(Answer::NotDelivered);
+            return Ok(ChangesAnswer::NotDelivered);
         };
         let key = with_token(&watermarks_prefix(table, name), delivery.source);
         let mut watermark = match self.engine().get(&key).map_err(TableError::Engine)? {
@@ -35,7 +37,7 @@ impl<E: Engine> Tables<E> {
             None => Watermark::default(),
         };
         let Some(admission) = watermark.receive(owned, delivery.covered, delivery.end) else {
-            return Ok(Answer::NotDelivered);
+            return Ok(ChangesAnswer::NotDelivered);
         };
         batch.put(key, encode(&watermark));
         for update in delivery.updates.iter().filter(|it| admission.admits(it.token(), it.sequence))
@@ -49,6 +51,6 @@ impl<E: Engine> Tables<E> {
                 None => self.delete_entry(batch, table, name, &update.place)?,
             }
         }
-        Ok(Answer::Delivered(owned))
+        Ok(ChangesAnswer::Delivered(owned))
     }
 }

@@ -1,7 +1,7 @@
 //! Batch writes: several independent puts and deletes in one log entry.
 
 use super::write::ItemWrite;
-use crate::request::{Answer, Written};
+use crate::request::{TableAnswer, Written};
 use crate::state::{Stop, Tables, WriteBatch, layout};
 use ringleader_item::{
     BatchWrite, BatchedWrite, Consumed, Delete, ItemCollection, Put, Refusal, TableDescription,
@@ -42,9 +42,9 @@ impl Sums {
         (self.consumed.into_values().collect(), self.collections)
     }
 
-    pub(crate) fn answer(self) -> Answer {
+    pub(crate) fn answer(self) -> TableAnswer {
         let (consumed, collections) = self.into_parts();
-        Answer::AllWritten { consumed, collections }
+        TableAnswer::AllWritten { consumed, collections }
     }
 }
 
@@ -53,7 +53,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         request: &BatchWrite,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         check_batch(request, |name| self.find(name).map(|it| (&it.description, &it.options)))?;
         let mut sums = Sums::default();
         for (name, writes) in &request.tables {

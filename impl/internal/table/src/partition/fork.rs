@@ -4,7 +4,9 @@
 //! with. The engine hands both over atomically with the parent's own changes. Client sessions stay
 //! with the parent.
 
-use crate::request::partition::{Answer, Child, ForkRefusal, Operation, Placement, Source};
+use crate::request::partition::{
+    Child, ForkRefusal, Operation, PartitionAnswer, Placement, Source,
+};
 use crate::state::counts::{Change as CountChange, Count};
 use crate::state::ownership::Partitioning;
 use crate::state::tasks::{Task, TaskKind};
@@ -22,7 +24,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         operation: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<PartitionAnswer, Stop<E::Error>> {
         let forked = match operation {
             Operation::Detach { source, birth: config } => self.detach(batch, source, config),
             Operation::Split { source, epoch, after, birth: config } => {
@@ -33,25 +35,25 @@ impl<E: Engine> Tables<E> {
             Operation::CreateGroup { birth: config } => {
                 let key = layout::created_group(config.group);
                 if self.engine().get(&key).map_err(TableError::Engine)?.is_some() {
-                    return Ok(Answer::Refused(ForkRefusal::GroupExists));
+                    return Ok(PartitionAnswer::Refused(ForkRefusal::GroupExists));
                 }
                 self.check_initial_config(config).map(|()| {
                     batch.put(key, Vec::new());
                     batch.fork = Some(Box::new(Fork::new(config, batch)));
-                    Answer::Done
+                    PartitionAnswer::Done
                 })
             }
             Operation::SetCounting { table, is_sampled } => {
                 self.set_counting(batch, *table, *is_sampled);
-                Ok(Answer::Done)
+                Ok(PartitionAnswer::Done)
             }
             Operation::SetSchema(change) => return self.set_schema(batch, change),
             Operation::ConfirmSchema { table, version } => {
                 self.confirm_schema(batch, *table, *version);
-                Ok(Answer::Done)
+                Ok(PartitionAnswer::Done)
             }
         };
-        Ok(forked.unwrap_or_else(Answer::Refused))
+        Ok(forked.unwrap_or_else(PartitionAnswer::Refused))
     }
 
     /// The group that the latest fork of this group has created.
@@ -88,7 +90,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         source: &Source,
         config: &InitialConfig,
-    ) -> Result<Answer, ForkRefusal> {
+    ) -> Result<PartitionAnswer, ForkRefusal> {
         let table = self.forkable(source)?;
         let partitioning = self.partitionings.get(&table.id);
         if partitioning.is_some_and(|it| !it.is_home || it.placements.contains_key(&source.index)) {
@@ -117,7 +119,7 @@ impl<E: Engine> Tables<E> {
             }
         }
         batch.fork = Some(Box::new(fork));
-        Ok(Answer::Forked(placement))
+        Ok(PartitionAnswer::Forked(placement))
     }
 
     fn split(
@@ -126,7 +128,7 @@ impl<E: Engine> Tables<E> {
         source: &Source,
         (epoch, after): (Epoch, Token),
         config: &InitialConfig,
-    ) -> Result<Answer, ForkRefusal> {
+    ) -> Result<PartitionAnswer, ForkRefusal> {
         let table = self.forkable(source)?;
         let stale = || ForkRefusal::Stale(Box::new(self.placement(source)));
         let is_partition = self.partitionings.get(&table.id).is_some_and(|it| !it.is_home);
@@ -149,7 +151,7 @@ impl<E: Engine> Tables<E> {
             batch.set_task(task(TaskKind::PruneExpiries), Some(Vec::new()));
         }
         batch.fork = Some(Box::new(fork));
-        Ok(Answer::Forked(placement))
+        Ok(PartitionAnswer::Forked(placement))
     }
 
     /// Does the work that a detach and a split have in common. The parent keeps the range `kept`,

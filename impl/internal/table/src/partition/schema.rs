@@ -6,7 +6,7 @@
 //! it in the home group. Until then the change is [`Tables::unconfirmed`], and a deleted table
 //! keeps its name (`PARTITION-3`).
 
-use crate::request::partition::{Answer, Child, SchemaChange};
+use crate::request::partition::{Child, PartitionAnswer, SchemaChange};
 use crate::state::ownership::Partitioning;
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::set_table;
@@ -38,7 +38,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         change: &SchemaChange,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<PartitionAnswer, Stop<E::Error>> {
         let Some(known) = self.partitionings.get(&change.table).filter(|it| !it.is_home) else {
             return Err(Stop::invalid("The group is not a partition of the table"));
         };
@@ -63,9 +63,9 @@ impl<E: Engine> Tables<E> {
         // The group is removed once the deletion is confirmed, so hold that off while it still has
         // commit records.
         if change.schema.is_none() && self.open.has_commits(change.table) {
-            return Ok(Answer::Finishing(known.children()));
+            return Ok(PartitionAnswer::Finishing(known.children()));
         }
-        Ok(Answer::SchemaSet(known.children()))
+        Ok(PartitionAnswer::SchemaSet(known.children()))
     }
 
     /// Replaces the schema in a partition, which may have missed any number of versions.

@@ -64,7 +64,7 @@ pub enum Operation {
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum BackupAnswer {
     /// The command has taken effect, now or earlier.
     Done,
     /// The command had no effect, because the table is gone or is no longer being loaded, or

@@ -109,7 +109,7 @@ pub enum Operation {
 /// The result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum ChangesAnswer {
     /// The command has been applied as far as it can be.
     Done,
     /// The index partition has applied the delivery's updates for this range, which is the range

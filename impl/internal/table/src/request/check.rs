@@ -157,7 +157,7 @@ pub enum Operation {
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum CheckAnswer {
     /// The command has been applied as far as it can be.
     Done,
     /// Work remains. Propose this command to continue.

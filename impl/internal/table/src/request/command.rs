@@ -70,7 +70,7 @@ impl Command {
 ///
 /// A group remembers the last answer of each session. After an unknown outcome, the client must
 /// resend to the **same group**, even if the key has moved in the meantime. The group then either
-/// repeats its answer, or answers [`Answer::Moved`] and never applies the command.
+/// repeats its answer, or answers [`TableAnswer::Moved`] and never applies the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Session {
@@ -207,7 +207,7 @@ impl From<partition::Operation> for Operation {
 /// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum TableAnswer {
     /// The item is stored, changed or removed.
     Written(Written),
     /// All items of a batch or a transaction are written.
@@ -234,17 +234,17 @@ pub enum Answer {
         floor: u64,
     },
     /// The answer to an [`Operation::Partition`].
-    Partition(partition::Answer),
+    Partition(partition::PartitionAnswer),
     /// The answer to an [`Operation::Changes`].
-    Changes(changes::Answer),
+    Changes(changes::ChangesAnswer),
     /// The answer to an [`Operation::TwoPhase`].
-    TwoPhase(two_phase::Answer),
+    TwoPhase(two_phase::TwoPhaseAnswer),
     /// The answer to a step of a backup or a restore.
-    Backup(backup::Answer),
+    Backup(backup::BackupAnswer),
     /// The answer to a command for a global table, at feature level 5.
-    Global(global::Answer),
+    Global(global::GlobalAnswer),
     /// The answer to a command that checks or repairs stored data, at feature level 6.
-    Check(check::Answer),
+    Check(check::CheckAnswer),
 }
 
 /// The result of writing one item.

@@ -88,7 +88,7 @@ pub enum Step {
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum GlobalAnswer {
     /// The command has taken effect, now or earlier.
     Done,
     /// The command had no effect, because the group does not have the replica or does not know the

@@ -1,4 +1,4 @@
-//! The requests that the tables handle, and their results: a [`Command`] yields an [`Answer`], and
+//! The requests that the tables handle, and their results: a [`Command`] yields an [`TableAnswer`], and
 //! a [`Read`] yields a [`Found`].
 //!
 //! These types are the same at every feature level, and have no encoding of their own.
@@ -13,7 +13,7 @@ pub(crate) mod partition;
 mod read;
 pub(crate) mod two_phase;
 
-pub use command::{Answer, Command, Operation, Session, Version, Written};
+pub use command::{Command, Operation, Session, TableAnswer, Version, Written};
 pub use read::{Found, Read};
 
 /// Decodes a `Vec<u8>` in one step instead of byte by byte. The encoded form is the same.

@@ -172,7 +172,7 @@ pub enum Operation {
 /// What an [`Operation`] yields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum PartitionAnswer {
     /// The new group exists. The placement is that of its parent, after the fork.
     Forked(Placement),
     /// The fork had no effect.
@@ -181,7 +181,7 @@ pub enum Answer {
     SchemaSet(Vec<Child>),
     /// The group is created, or the schema is confirmed.
     Done,
-    /// As [`Answer::SchemaSet`], but the deletion must not be confirmed yet: the partition holds the commit
+    /// As [`PartitionAnswer::SchemaSet`], but the deletion must not be confirmed yet: the partition holds the commit
     /// record of a transaction that may have unfinished parts in other tables.
     Finishing(Vec<Child>),
 }

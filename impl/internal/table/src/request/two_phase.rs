@@ -71,7 +71,7 @@ pub enum Operation {
         /// The transaction's primary, which is the item of its first part.
         primary: Location,
     },
-    /// [`Operation::Decide`] with a commit, after an [`Answer::PreparedAt`]. It needs feature level 4.
+    /// [`Operation::Decide`] with a commit, after an [`TwoPhaseAnswer::PreparedAt`]. It needs feature level 4.
     CommitAt {
         /// The transaction.
         transaction: TransactionId,
@@ -87,7 +87,7 @@ pub enum Operation {
 /// What an [`Operation`] yields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum TwoPhaseAnswer {
     /// The parts are locked. Holds their consumed capacity and their item collections.
     Prepared(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>),
     /// Nothing is locked, because the transaction is canceled. Holds one reason for each part.
@@ -104,7 +104,7 @@ pub enum Answer {
     Decided(Decision, Parts, u64),
     /// The parts are finished, or the record is deleted.
     Done,
-    /// [`Answer::Prepared`] for a table that is archived, with the earliest time of the commit.
+    /// [`TwoPhaseAnswer::Prepared`] for a table that is archived, with the earliest time of the commit.
     PreparedAt(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>, u64),
 }
 

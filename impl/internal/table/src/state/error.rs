@@ -2,7 +2,7 @@
 
 use super::Tables;
 use crate::request::partition::Redirect;
-use crate::request::{Answer, Found};
+use crate::request::{Found, TableAnswer};
 use crate::wire::refusal_of;
 use ringleader_item::{Refusal, Rejection};
 use ringleader_storage::engine::Engine;
@@ -71,10 +71,10 @@ impl<E> Stop<E> {
     }
 
     /// Converts this to a command's answer, or returns the engine's error.
-    pub(crate) fn answer(self) -> Result<Answer, TableError<E>> {
+    pub(crate) fn answer(self) -> Result<TableAnswer, TableError<E>> {
         match self {
-            Self::Rejected(rejection) => Ok(Answer::Rejected(rejection)),
-            Self::Moved(redirect) => Ok(Answer::Moved(redirect)),
+            Self::Rejected(rejection) => Ok(TableAnswer::Rejected(rejection)),
+            Self::Moved(redirect) => Ok(TableAnswer::Moved(redirect)),
             Self::Failed(error) => Err(error),
         }
     }

@@ -2,7 +2,7 @@
 //! [`ringleader_protocols::resend`]. Memory holds each session's last number, and only the engine its answer.
 
 use super::{TableError, Tables, WriteBatch, layout, record};
-use crate::request::{Answer, Session};
+use crate::request::{Session, TableAnswer};
 use crate::wire::v3;
 use ringleader_protocols::resend::{self, Verdict};
 use ringleader_storage::engine::Engine;
@@ -57,9 +57,9 @@ impl Sessions {
         &self,
         batch: &mut WriteBatch,
         session: Session,
-        answer: Answer,
-    ) -> Answer {
-        let answer = v3::Answer::from(answer);
+        answer: TableAnswer,
+    ) -> TableAnswer {
+        let answer = v3::AnswerV3::from(answer);
         let displaced = self.0.displaced_by(session.id);
         if let Some((oldest, floor)) = displaced {
             batch.delete(layout::session(oldest));
@@ -89,15 +89,15 @@ impl<E: Engine> Tables<E> {
     pub(crate) fn repeated_answer(
         &self,
         session: Session,
-    ) -> Result<Option<Answer>, TableError<E::Error>> {
+    ) -> Result<Option<TableAnswer>, TableError<E::Error>> {
         let (key, offset) = match self.sessions.0.judge(session.id, session.sequence) {
             Verdict::Repeat(Stored::Inline) => (layout::session(session.id), size_of::<u64>()),
             Verdict::Repeat(Stored::Apart) => (layout::session_answer(session.id), 0),
-            Verdict::Expired(floor) => return Ok(Some(Answer::SessionExpired { floor })),
+            Verdict::Expired(floor) => return Ok(Some(TableAnswer::SessionExpired { floor })),
             Verdict::Execute | _ => return Ok(None),
         };
         let answer =
-            self.engine().look(&key, |value| record::decode::<v3::Answer>(value?.get(offset..)?));
+            self.engine().look(&key, |value| record::decode::<v3::AnswerV3>(value?.get(offset..)?));
         match answer.map_err(TableError::Engine)? {
             Some(answer) => Ok(Some(answer.into())),
             None => Err(TableError::Damaged { what: "session", key }),

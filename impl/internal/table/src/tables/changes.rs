@@ -1,6 +1,6 @@
 //! Dispatches the commands and reads for change records to the code that evaluates them.
 
-use crate::request::changes::{Answer, Found, Operation, Read};
+use crate::request::changes::{ChangesAnswer, Found, Operation, Read};
 use crate::request::partition::{Child, Source};
 use crate::state::{Stop, Tables, WriteBatch};
 use ringleader_item::TableId;
@@ -12,7 +12,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         operation: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<ChangesAnswer, Stop<E::Error>> {
         match operation {
             Operation::Trim => self.trim(batch)?,
             Operation::Deliver(delivery) => return self.apply_delivery(batch, delivery),
@@ -24,7 +24,7 @@ impl<E: Engine> Tables<E> {
             Operation::Filled { index, range } => return self.note_filled(batch, index, *range),
             Operation::Reported(index) => self.note_reported(batch, index),
         }
-        Ok(Answer::Done)
+        Ok(ChangesAnswer::Done)
     }
 
     pub(crate) fn read_changes(&self, read: &Read) -> Result<Found, Stop<E::Error>> {

@@ -1,7 +1,7 @@
 //! Applying a command: checking its session, dispatching it, and storing its changes.
 
 use crate::item::write::ItemWrite;
-use crate::request::{Answer, Command, Operation, Version};
+use crate::request::{Command, Operation, TableAnswer, Version};
 use crate::state::counts::Count;
 use crate::state::tasks::Task;
 use crate::state::write_batch::Context;
@@ -22,10 +22,10 @@ impl<E: Engine> Tables<E> {
         &mut self,
         index: LogIndex,
         command: &Command,
-    ) -> Result<Answer, TableError<E::Error>> {
+    ) -> Result<TableAnswer, TableError<E::Error>> {
         self.check_loaded()?;
         if index.0 <= self.engine.applied() {
-            return Ok(Answer::Repeated);
+            return Ok(TableAnswer::Repeated);
         }
         let Command { now_unix_ms, index_lag_ms, held_gap_ms, version, .. } = *command;
         let semantics = if version == Version::V1 { Semantics::V1 } else { Semantics::V2 };
@@ -80,7 +80,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         command: &Command,
-    ) -> Result<Answer, TableError<E::Error>> {
+    ) -> Result<TableAnswer, TableError<E::Error>> {
         if let Some(session) = command.session
             && let Some(answer) = self.repeated_answer(session)?
         {
@@ -101,16 +101,18 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         command: &Command,
-    ) -> Result<Answer, Stop<E::Error>> {
-        let done = |()| Answer::Done;
-        let of_table = |table| Answer::Table(Box::new(table));
+    ) -> Result<TableAnswer, Stop<E::Error>> {
+        let done = |()| TableAnswer::Done;
+        let of_table = |table| TableAnswer::Table(Box::new(table));
         match &command.operation {
-            Operation::Put(put) => self.write(batch, &ItemWrite::of_put(put)).map(Answer::Written),
+            Operation::Put(put) => {
+                self.write(batch, &ItemWrite::of_put(put)).map(TableAnswer::Written)
+            }
             Operation::Delete(delete) => {
-                self.write(batch, &ItemWrite::of_delete(delete)).map(Answer::Written)
+                self.write(batch, &ItemWrite::of_delete(delete)).map(TableAnswer::Written)
             }
             Operation::Update(update) => {
-                self.write(batch, &ItemWrite::of_update(update)).map(Answer::Written)
+                self.write(batch, &ItemWrite::of_update(update)).map(TableAnswer::Written)
             }
             Operation::WriteBatch(request) => self.write_all(batch, request),
             Operation::Transact { write, fingerprint, now_unix_ms } => match command.version {
@@ -143,12 +145,16 @@ impl<E: Engine> Tables<E> {
                 self.advance(batch, self.tasks.keys().next(), *limit).map(done)
             }
             Operation::Expire { table, items } => self.expire(batch, *table, items).map(done),
-            Operation::Partition(it) => self.evaluate_partition(batch, it).map(Answer::Partition),
-            Operation::Changes(it) => self.evaluate_changes(batch, it).map(Answer::Changes),
-            Operation::Backup(it) => self.evaluate_backup(batch, it).map(Answer::Backup),
-            Operation::Global(it) => self.evaluate_global(batch, it).map(Answer::Global),
-            Operation::Check(it) => self.evaluate_check(batch, it).map(Answer::Check),
-            Operation::TwoPhase(it) => self.evaluate_two_phase(batch, it).map(Answer::TwoPhase),
+            Operation::Partition(it) => {
+                self.evaluate_partition(batch, it).map(TableAnswer::Partition)
+            }
+            Operation::Changes(it) => self.evaluate_changes(batch, it).map(TableAnswer::Changes),
+            Operation::Backup(it) => self.evaluate_backup(batch, it).map(TableAnswer::Backup),
+            Operation::Global(it) => self.evaluate_global(batch, it).map(TableAnswer::Global),
+            Operation::Check(it) => self.evaluate_check(batch, it).map(TableAnswer::Check),
+            Operation::TwoPhase(it) => {
+                self.evaluate_two_phase(batch, it).map(TableAnswer::TwoPhase)
+            }
         }
     }
 }

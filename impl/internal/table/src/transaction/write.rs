@@ -6,7 +6,7 @@
 
 use crate::item::batch::Sums;
 use crate::item::write::{Intent, ItemWrite, charge};
-use crate::request::{Answer, Written};
+use crate::request::{TableAnswer, Written};
 use crate::state::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
@@ -26,7 +26,7 @@ impl<E: Engine> Tables<E> {
         transaction: &TransactWrite,
         fingerprint: u128,
         now_unix_ms: u64,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         check_parts(transaction, |name| self.find(name))?;
         if let Some(token) = &transaction.token
             && let Some(known) = self.fingerprint_of(token, TokenTime::new(batch, now_unix_ms))?
@@ -123,7 +123,10 @@ impl<E: Engine> Tables<E> {
 
     /// Answers a repeated request whose transaction has already committed. It has no second effect,
     /// and is charged as a read of its items.
-    pub(crate) fn repeated(&self, transaction: &TransactWrite) -> Result<Answer, Stop<E::Error>> {
+    pub(crate) fn repeated(
+        &self,
+        transaction: &TransactWrite,
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         let mut sums = Sums::default();
         if transaction.capacity != ReturnCapacity::None {
             for part in &transaction.parts {

@@ -65,7 +65,7 @@ pub enum Command {
 
 /// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum AnswerV1 {
     /// The table now exists.
     Created(TableDescription),
     /// The item is stored, changed or removed.

@@ -70,9 +70,9 @@ impl From<v1::Command> for Operation {
 /// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum AnswerV2 {
     /// An answer that version 1 has as well; never a refusal.
-    Base(v1::Answer),
+    Base(v1::AnswerV1),
     /// The table that was created, changed or deleted.
     Table(Box<TableDetails>),
     /// The command had no effect.

@@ -56,27 +56,27 @@ pub enum Operation {
 /// The result of applying a command, which is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Answer {
+pub enum AnswerV3 {
     /// An answer that version 2 has as well. Rejections and redirects of any operation use this
     /// variant.
-    Base(v2::Answer),
+    Base(v2::AnswerV2),
     /// This copy of the command had no effect, and the group no longer knows whether an earlier copy had.
     SessionExpired {
         /// The group accepts sequence numbers above this one.
         floor: u64,
     },
     /// The answer to an [`Operation::Partition`].
-    Partition(partition::Answer),
+    Partition(partition::PartitionAnswer),
     /// The answer to an [`Operation::Changes`].
-    Changes(changes::Answer),
+    Changes(changes::ChangesAnswer),
     /// The answer to an [`Operation::TwoPhase`].
-    TwoPhase(two_phase::Answer),
+    TwoPhase(two_phase::TwoPhaseAnswer),
     /// The answer to a step of a backup or a restore.
-    Backup(backup::Answer),
+    Backup(backup::BackupAnswer),
     /// The answer to a command for a global table, at feature level 5.
-    Global(global::Answer),
+    Global(global::GlobalAnswer),
     /// The answer to a command that checks or repairs stored data, at feature level 6.
-    Check(check::Answer),
+    Check(check::CheckAnswer),
 }
 
 /// A read request.

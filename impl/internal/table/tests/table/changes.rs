@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 const BOTH: Option<StreamView> = Some(StreamView::NewAndOldImages);
 const MIDDLE: Token = Token(u128::MAX / 2);
 
-fn store(groups: &mut Groups, item: &Item) -> v3::Answer {
+fn store(groups: &mut Groups, item: &Item) -> v3::AnswerV3 {
     groups.write(item, put(item))
 }
 
@@ -49,13 +49,13 @@ fn index_status(groups: &Groups, index: &str) -> TableStatus {
     table.report.indexes.get(&shop::index(index)).copied().unwrap_or_default().status
 }
 
-fn add_index(groups: &mut Groups, partition_key: &str) -> v3::Answer {
+fn add_index(groups: &mut Groups, partition_key: &str) -> v3::AnswerV3 {
     let index = shop::global("added", partition_key, IndexProjection::All);
     groups.update(|change| change.update.indexes.push(IndexUpdate::Create(index)))
 }
 
-fn is_rejected(answer: &v3::Answer) -> bool {
-    matches!(answer, v3::Answer::Base(v2::Answer::Rejected(_)))
+fn is_rejected(answer: &v3::AnswerV3) -> bool {
+    matches!(answer, v3::AnswerV3::Base(v2::AnswerV2::Rejected(_)))
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn a_full_backlog_throttles_writes_and_outlasts_the_retention() {
         let large = |at| order("ann", at, [("state", "open".into()), ("text", text.clone())]);
         let accepted = (0..200).take_while(|at| !is_rejected(&store(groups, &large(*at)))).count();
         assert_eq!((accepted, groups.all[1].index_backlog_percent()), (84, 100));
-        let throttled = v3::Answer::Base(v2::Answer::Rejected(Rejection::IndexBacklog));
+        let throttled = v3::AnswerV3::Base(v2::AnswerV2::Rejected(Rejection::IndexBacklog));
         assert_eq!(store(groups, &large(-1)), throttled);
         assert!(!is_rejected(&store(groups, &key("in no index", 1))));
 
@@ -274,7 +274,7 @@ fn an_index_is_active_once_every_partition_has_filled_it() {
             store(groups, &order(&format!("c{at}"), 1, [("colour", "red".into())]));
         }
         let refused = groups.fork(source(Some("by-day")), MIDDLE);
-        assert!(matches!(refused, v3::Answer::Partition(partition::Answer::Refused(_))));
+        assert!(matches!(refused, v3::AnswerV3::Partition(partition::PartitionAnswer::Refused(_))));
         groups.fork(source(None), MIDDLE);
         add_index(groups, "colour");
         groups.send_schema();

@@ -16,7 +16,7 @@ use ringleader_table::backup::{SeriesId, Span};
 use ringleader_table::check::{Extra, Side, Subject};
 use ringleader_table::global::{Record, Replica, Step};
 use ringleader_table::partition::{PageProgress, Schema, Source};
-use ringleader_table::request::{Answer, Found, Operation, Read};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
 use ringleader_table::{backup, changes, check, global, partition, two_phase};
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
@@ -255,7 +255,7 @@ fn two_phases(shape: &Shape) -> Cold {
             items: items.clone(),
             token: None,
         }));
-        assert!(matches!(prepared, Answer::TwoPhase(two_phase::Answer::Prepared(..))));
+        assert!(matches!(prepared, TableAnswer::TwoPhase(two_phase::TwoPhaseAnswer::Prepared(..))));
         cold.run(Operation::TwoPhase(match round {
             1 => Decide { transaction, proposal: Decision::Commit, items, token },
             2 => CommitAt { transaction, items, token, earliest_ms: 0 },
@@ -284,10 +284,10 @@ fn backups(shape: &Shape) -> Cold {
     let loaded = cold.run(Operation::Backup(LoadSome(table(), ID, again)));
     assert_eq!(
         loaded,
-        Answer::Backup(if shape.padding_bytes > 1_000 {
-            backup::Answer::Loaded(6)
+        TableAnswer::Backup(if shape.padding_bytes > 1_000 {
+            backup::BackupAnswer::Loaded(6)
         } else {
-            backup::Answer::Done
+            backup::BackupAnswer::Done
         })
     );
     let series = SeriesId { table: ID, number: 1 };
@@ -378,7 +378,10 @@ fn regions(shape: &Shape) -> Cold {
     let deletes: Vec<_> =
         shape.stored_keys().into_iter().map(|it| Record::new(it, later, None)).collect();
     let answer = step(&mut cold, Step::ApplySome(PEER, deletes.clone()));
-    assert_eq!(answer == Answer::Global(global::Answer::Done), shape.padding_bytes < 1_000);
+    assert_eq!(
+        answer == TableAnswer::Global(global::GlobalAnswer::Done),
+        shape.padding_bytes < 1_000
+    );
     step(&mut cold, Step::Apply(PEER, deletes[..10].to_vec()));
     let Found::Table(details) = cold.read(&Read::Table(table())) else { panic!("no table") };
     let mut history = ringleader_protocols::history::History::default();
@@ -496,7 +499,7 @@ fn partitions(shape: &Shape) -> Cold {
     let (added, range) = (delivery.index.clone(), work.range);
     let answer =
         cold.run_in(of_index, Operation::Changes(changes::Operation::Deliver(delivery)), 0);
-    assert_eq!(answer, Answer::Changes(changes::Answer::Delivered(range)));
+    assert_eq!(answer, TableAnswer::Changes(changes::ChangesAnswer::Delivered(range)));
     cold.run_in(own, Operation::Changes(changes::Operation::Advance { table: ID, delivered }), 0);
     cold.run(Operation::Changes(changes::Operation::Filled { index: added.clone(), range }));
     cold.run_in(own, Operation::Changes(changes::Operation::Reported(added)), 0);

@@ -16,7 +16,7 @@ use ringleader_item::{
 };
 use ringleader_storage::engine::MemoryEngine;
 use ringleader_table::Tables;
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use std::collections::BTreeMap;
 
 fn texts(items: &[Item], attribute: &str) -> Vec<String> {
@@ -194,8 +194,8 @@ fn put_part(item: &Item) -> TransactPart {
     TransactPart::Put(Put::new(name("orders"), PackedItem::pack(item)))
 }
 
-fn all_written() -> Answer {
-    Answer::AllWritten { consumed: Vec::new(), collections: BTreeMap::new() }
+fn all_written() -> AnswerV1 {
+    AnswerV1::AllWritten { consumed: Vec::new(), collections: BTreeMap::new() }
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
         CancellationReason::ConditionalCheckFailed { item: Some(PackedItem::pack(&stored)) },
         CancellationReason::ConditionalCheckFailed { item: None },
     ];
-    let cancelled = Answer::Refused(Refusal::TransactionCancelled(reasons));
+    let cancelled = AnswerV1::Refused(Refusal::TransactionCancelled(reasons));
     assert_eq!(run(&mut tables, &transaction(parts, None, 0, 0)), cancelled);
     assert_eq!(contents(tables.engine()), before);
 
@@ -243,7 +243,7 @@ fn a_transaction_is_done_as_a_whole_or_not_at_all() {
     assert_eq!(items, [Some(PackedItem::pack(&key("ann", 2))), None]);
     assert_eq!(consumed[0].total(), Units::halves(8), "two units an item in a transaction");
     let twice = vec![put_part(&key("ann", 5)), check(5, ReturnOld::None)];
-    let duplicate = Answer::Refused(Refusal::DuplicateParts);
+    let duplicate = AnswerV1::Refused(Refusal::DuplicateParts);
     assert_eq!(run(&mut tables, &transaction(twice, None, 0, 0)), duplicate);
     assert_eq!(tables.read_v1(&gets(&[2, 2])).unwrap(), Found::Refused(Refusal::DuplicateParts));
 }
@@ -258,7 +258,7 @@ fn a_token_makes_a_repetition_harmless_for_ten_minutes() {
     run(&mut tables, &delete("ann", 1));
     assert_eq!(run(&mut tables, &create(1, 11, 600_999)), all_written());
     assert_eq!(scan_all(&tables, scan(None, None)), [], "it had no second effect");
-    let reused = Answer::Refused(Refusal::TokenReused);
+    let reused = AnswerV1::Refused(Refusal::TokenReused);
     assert_eq!(run(&mut tables, &create(2, 22, 600_999)), reused);
     assert_eq!(run(&mut tables, &create(2, 22, 601_000)), all_written());
     assert_eq!(scan_all(&tables, scan(None, None)), [key("ann", 2)]);
@@ -282,7 +282,7 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
     let mut tables = replica();
     let until = |number, at| order("ann", number, [("until", shop::number(at))]);
     put_all(&mut tables, &[until(1, 100), until(2, 200), key("ann", 3)]);
-    assert_eq!(run(&mut tables, &expire(true)), Answer::Done);
+    assert_eq!(run(&mut tables, &expire(true)), AnswerV1::Done);
     put_all(&mut tables, &[until(4, 90), order("ann", 5, [("until", "90".into())])]);
     upkeep(&mut tables, 99);
     let left = |tables: &Tables<MemoryEngine>| texts(&scan_all(tables, scan(None, None)), "number");
@@ -295,14 +295,14 @@ fn items_expire_when_their_time_has_come_unless_they_changed() {
         panic!("nothing is due")
     };
     put_all(&mut tables, &[until(1, 300)]);
-    assert_eq!(run(&mut tables, &due), Answer::Done);
+    assert_eq!(run(&mut tables, &due), AnswerV1::Done);
     assert_eq!(left(&tables), ["1", "2", "3", "5"]);
     upkeep(&mut tables, 200);
     assert_eq!(left(&tables), ["1", "3", "5"]);
 
-    let refused = |error| Answer::Refused(Refusal::Change(error));
+    let refused = |error| AnswerV1::Refused(Refusal::Change(error));
     assert_eq!(run(&mut tables, &expire(true)), refused(TableChangeError::TimeToLiveEnabled));
-    assert_eq!(run(&mut tables, &expire(false)), Answer::Done);
+    assert_eq!(run(&mut tables, &expire(false)), AnswerV1::Done);
     upkeep(&mut tables, 1_000);
     assert_eq!(left(&tables), ["1", "3", "5"]);
     assert_eq!(run(&mut tables, &expire(false)), refused(TableChangeError::TimeToLiveDisabled));
@@ -340,7 +340,7 @@ fn an_index_made_later_shows_what_was_there_and_what_came_meanwhile() {
     put_all(&mut tables, &all);
     let create = IndexUpdate::Create(global("by-shelf", "shelf", IndexProjection::All));
     let answer = run(&mut tables, &Command::UpdateTable(update(vec![create.clone()])));
-    let Answer::Changed(changed) = answer else { panic!("{answer:?}") };
+    let AnswerV1::Changed(changed) = answer else { panic!("{answer:?}") };
     assert_eq!(changed.indexes[&index("by-shelf")].status, TableStatus::Creating);
     let by_shelf = |shelf| query(Some("by-shelf"), "shelf", shelf);
     let filling = page(&tables, &Read::Query(by_shelf("a"))).unwrap_err();
@@ -358,13 +358,13 @@ fn an_index_made_later_shows_what_was_there_and_what_came_meanwhile() {
 
     let again = run(&mut tables, &Command::UpdateTable(update(vec![create.clone()])));
     let exists = TableChangeError::IndexExists(index("by-shelf"));
-    assert_eq!(again, Answer::Refused(Refusal::Change(exists)));
+    assert_eq!(again, AnswerV1::Refused(Refusal::Change(exists)));
     let remove = update(vec![IndexUpdate::Delete(index("by-shelf"))]);
     run(&mut tables, &Command::UpdateTable(remove));
     let missing = page(&tables, &Read::Query(by_shelf("a"))).unwrap_err();
     assert_eq!(missing, Refusal::Read(ReadError::IndexNotFound(index("by-shelf"))));
     let busy = run(&mut tables, &Command::UpdateTable(update(vec![create])));
-    assert_eq!(busy, Answer::Refused(Refusal::TableBusy(name("orders"))));
+    assert_eq!(busy, AnswerV1::Refused(Refusal::TableBusy(name("orders"))));
     upkeep(&mut tables, 0);
     assert!(contents(tables.engine()).keys().all(|key| key[0] != 2), "no entry is left");
 }
@@ -378,10 +378,10 @@ fn a_removed_table_leaves_nothing_and_its_name_is_free_at_once() {
     let protect = |on| UpdateTable { deletion_protection: Some(on), ..update(Vec::new()) };
     run(&mut tables, &Command::UpdateTable(protect(true)));
     let remove = Command::DeleteTable(name("orders"));
-    let protected = Answer::Refused(Refusal::DeletionProtected(name("orders")));
+    let protected = AnswerV1::Refused(Refusal::DeletionProtected(name("orders")));
     assert_eq!(run(&mut tables, &remove), protected);
     run(&mut tables, &Command::UpdateTable(protect(false)));
-    let Answer::Changed(gone) = run(&mut tables, &remove) else { panic!("not removed") };
+    let AnswerV1::Changed(gone) = run(&mut tables, &remove) else { panic!("not removed") };
     assert_eq!((gone.extent.status, gone.extent.items), (TableStatus::Deleting, 2_000));
     assert_eq!(report(&tables), Err(Refusal::TableNotFound(name("orders"))));
 
@@ -407,11 +407,11 @@ fn the_answer_to_a_change_shows_what_comes_and_what_goes() {
     let add = IndexUpdate::Create(global("by-shelf", "shelf", IndexProjection::All));
     let drop = IndexUpdate::Delete(index("by-day"));
     let both = change(&mut tables, vec![add, drop.clone()]);
-    assert_eq!(both, Answer::Refused(Refusal::Change(TableChangeError::OneIndexAtATime)));
+    assert_eq!(both, AnswerV1::Refused(Refusal::Change(TableChangeError::OneIndexAtATime)));
 
     put_all(&mut tables, &[order("ann", 1, [("day", "mon".into()), ("price", number(5))])]);
     upkeep(&mut tables, 0);
-    let Answer::Changed(told) = change(&mut tables, vec![drop]) else { panic!("refused") };
+    let AnswerV1::Changed(told) = change(&mut tables, vec![drop]) else { panic!("refused") };
     assert_eq!(told.extent.status, TableStatus::Updating);
     let going = told.indexes[&index("by-day")];
     assert_eq!((going.status, going.items), (TableStatus::Deleting, 1));
@@ -437,8 +437,8 @@ fn a_new_index_is_paid_for_as_its_table_is() {
             change.indexes.extend(others.map(|name| IndexUpdate::Update { name, throughput }));
         }
         match run(&mut tables, &Command::UpdateTable(change)) {
-            Answer::Refused(Refusal::Change(error)) => Some(error),
-            Answer::Changed(_) => None,
+            AnswerV1::Refused(Refusal::Change(error)) => Some(error),
+            AnswerV1::Changed(_) => None,
             other => panic!("{other:?}"),
         }
     };
@@ -452,7 +452,7 @@ fn a_new_index_is_paid_for_as_its_table_is() {
     let another = IndexUpdate::Create(global("by-row", "row", IndexProjection::All));
     let answer = run(&mut tables, &Command::UpdateTable(update(vec![another])));
     let missing = TableChangeError::IndexThroughputMissing(index("by-row"));
-    assert_eq!(answer, Answer::Refused(Refusal::Change(missing)));
+    assert_eq!(answer, AnswerV1::Refused(Refusal::Change(missing)));
 }
 
 #[test]
@@ -461,7 +461,7 @@ fn what_a_write_costs_is_told_for_table_and_indexes() {
     let cost = |tables: &mut Tables<MemoryEngine>, item: &Item| {
         let mut put = Put::new(name("orders"), PackedItem::pack(item));
         (put.capacity, put.metrics) = (ReturnCapacity::Indexes, ReturnMetrics::Size);
-        let Answer::Written(written) = run(tables, &Command::Put(put)) else { panic!("refused") };
+        let AnswerV1::Written(written) = run(tables, &Command::Put(put)) else { panic!("refused") };
         let consumed = written.consumed.unwrap();
         let halves =
             |units: &BTreeMap<_, Units>| units.values().map(|it| it.in_halves()).sum::<u64>();
@@ -515,14 +515,14 @@ fn tables_are_listed_changed_and_labelled() {
     assert_eq!(tags, BTreeMap::from([("b".to_owned(), "3".to_owned())]));
     let many: Vec<_> = (0..50).map(|number| format!("tag-{number}")).collect();
     let many: Vec<_> = many.iter().map(|key| (key.as_str(), "x")).collect();
-    let too_many = Answer::Refused(Refusal::Change(TableChangeError::TooManyTags));
+    let too_many = AnswerV1::Refused(Refusal::Change(TableChangeError::TooManyTags));
     assert_eq!(run(&mut tables, &label(&many)), too_many);
 }
 
 #[test]
 fn throughput_is_that_of_the_billing_mode_for_every_index() {
     let mut tables = replica();
-    let refused = |error| Answer::Refused(Refusal::Change(error));
+    let refused = |error| AnswerV1::Refused(Refusal::Change(error));
     let throughput = Throughput { read_units: 1, write_units: 2 };
     let names = ["by-state", "by-day"].map(index);
     let of_index = |name: &IndexName| IndexUpdate::Update { name: name.clone(), throughput };

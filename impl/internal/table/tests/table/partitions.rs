@@ -75,8 +75,8 @@ impl Twins {
         let (expected, owner) = (run_v2(&mut self.whole, command.clone()), self.split.owner(token));
         for group in self.split.all.keys().copied().collect::<Vec<_>>() {
             match self.split.run(group, command.clone()) {
-                v3::Answer::Base(answer) if group == owner => assert_eq!(answer, expected),
-                v3::Answer::Base(v2::Answer::Moved(_)) => {}
+                v3::AnswerV3::Base(answer) if group == owner => assert_eq!(answer, expected),
+                v3::AnswerV3::Base(v2::AnswerV2::Moved(_)) => {}
                 other => panic!("{group:?} is not the owner: {other:?}"),
             }
         }
@@ -115,7 +115,7 @@ impl Twins {
                 };
                 let expected = run_v2(&mut self.whole, Command::UpdateTimeToLive(update.clone()));
                 let answer = self.split.run(HOME, Command::UpdateTimeToLive(update));
-                assert_eq!(answer, v3::Answer::Base(expected));
+                assert_eq!(answer, v3::AnswerV3::Base(expected));
             }
             Step::Expire(second) => {
                 self.split.propagate();

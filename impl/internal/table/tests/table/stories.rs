@@ -13,7 +13,7 @@ use ringleader_item::{
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::{Engine, MemoryEngine};
 use ringleader_storage::store::{Store, StoreOptions, View};
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::{Tables, Written};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -83,11 +83,11 @@ fn delete(id: &str, condition: Option<Condition>) -> Command {
 fn replica() -> Tables<MemoryEngine> {
     let mut tables = Tables::open(MemoryEngine::new()).unwrap();
     let answer = tables.apply_v1(LogIndex(1), &Command::CreateTable(table("orders", 7))).unwrap();
-    assert_eq!(answer, Answer::Created(table("orders", 7)));
+    assert_eq!(answer, AnswerV1::Created(table("orders", 7)));
     tables
 }
 
-fn run(tables: &mut Tables<MemoryEngine>, command: &Command) -> Answer {
+fn run(tables: &mut Tables<MemoryEngine>, command: &Command) -> AnswerV1 {
     tables.apply_v1(tables.applied().next(), command).unwrap()
 }
 
@@ -118,13 +118,13 @@ fn stored<E: Engine>(tables: &Tables<E>, id: &str) -> Option<Item> {
     get(tables, "orders", id).unwrap()
 }
 
-fn written(old: Option<Item>) -> Answer {
+fn written(old: Option<Item>) -> AnswerV1 {
     let attributes = old.as_ref().map(PackedItem::pack);
-    Answer::Written(Written { attributes, ..Written::default() })
+    AnswerV1::Written(Written { attributes, ..Written::default() })
 }
 
-fn failed(old: Option<Item>) -> Answer {
-    Answer::Refused(Refusal::ConditionFailed { old: old.as_ref().map(PackedItem::pack) })
+fn failed(old: Option<Item>) -> AnswerV1 {
+    AnswerV1::Refused(Refusal::ConditionFailed { old: old.as_ref().map(PackedItem::pack) })
 }
 
 fn contents<E: Engine>(engine: &E) -> BTreeMap<Vec<u8>, Vec<u8>> {
@@ -189,7 +189,7 @@ fn old_items_are_told_only_when_asked_for() {
 #[test]
 fn a_table_exists_once_and_must_exist() {
     let mut tables = replica();
-    let again = Answer::Refused(Refusal::TableExists(name("orders")));
+    let again = AnswerV1::Refused(Refusal::TableExists(name("orders")));
     assert_eq!(run(&mut tables, &Command::CreateTable(table("orders", 8))), again);
     assert_eq!(describe(&tables, "orders"), Ok(table("orders", 7)));
     let missing = Refusal::TableNotFound(name("others"));
@@ -197,7 +197,7 @@ fn a_table_exists_once_and_must_exist() {
     assert_eq!(get(&tables, "others", "a"), Err(missing.clone()));
     let Command::Put(elsewhere) = put("a", 1, None) else { unreachable!() };
     let elsewhere = Command::Put(Put { table: name("others"), ..elsewhere });
-    assert_eq!(run(&mut tables, &elsewhere), Answer::Refused(missing));
+    assert_eq!(run(&mut tables, &elsewhere), AnswerV1::Refused(missing));
 }
 
 #[test]
@@ -214,7 +214,9 @@ fn a_key_that_does_not_fit_has_no_effect() {
     let before = contents(tables.engine());
     let number = PackedItem::pack(&Item::from([("id", 5_u64.into())]));
     let wrong = Command::Put(Put::new(name("orders"), number));
-    let Answer::Refused(Refusal::Key(error)) = run(&mut tables, &wrong) else { panic!("accepted") };
+    let AnswerV1::Refused(Refusal::Key(error)) = run(&mut tables, &wrong) else {
+        panic!("accepted")
+    };
     assert_eq!(
         error.to_string(),
         "One or more parameter values were invalid: Type mismatch for key id expected: S actual: N"
@@ -257,7 +259,7 @@ fn a_restart_continues_from_the_checkpoint() {
         let mut tables = Tables::open(store.view(0)).unwrap();
         assert_eq!(tables.applied(), LogIndex(3));
         for index in 1..=3 {
-            assert_eq!(apply(&mut tables, index), Answer::Repeated);
+            assert_eq!(apply(&mut tables, index), AnswerV1::Repeated);
         }
         assert_eq!(apply(&mut tables, 4), written(Some(item("a", 1))));
         assert_eq!(stored(&tables, "a"), Some(item("a", 2)));
@@ -287,10 +289,10 @@ fn command() -> impl Strategy<Value = Command> {
 struct Twin(BTreeMap<String, u64>);
 
 impl Twin {
-    fn apply(&mut self, command: &Command) -> Answer {
+    fn apply(&mut self, command: &Command) -> AnswerV1 {
         let (id, value, condition) = match command {
             Command::CreateTable(table) => {
-                return Answer::Refused(Refusal::TableExists(table.definition.name.clone()));
+                return AnswerV1::Refused(Refusal::TableExists(table.definition.name.clone()));
             }
             Command::Put(put) => {
                 let item = put.item.unpack();
@@ -341,7 +343,7 @@ proptest! {
             prop_assert_eq!(&read, command);
             prop_assert_eq!(&second.apply_v1(index, &read).unwrap(), &answer);
             if *repeat {
-                prop_assert_eq!(second.apply_v1(index, &read).unwrap(), Answer::Repeated);
+                prop_assert_eq!(second.apply_v1(index, &read).unwrap(), AnswerV1::Repeated);
             }
         }
         prop_assert_eq!(contents(first.engine()), contents(second.engine()));

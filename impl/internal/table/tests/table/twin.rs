@@ -11,7 +11,7 @@ use ringleader_item::{
 };
 use ringleader_storage::engine::{Change, Engine};
 use ringleader_table::Tables;
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::wire::v2;
 use std::collections::BTreeMap;
 
@@ -251,7 +251,7 @@ fn check_counts(
 
 /// Applies a command in version 1, in version 2, or in version 2 with a lag. The command's log
 /// index selects the choice from `paths`.
-fn run_mixed<E: Engine>(tables: &mut Tables<E>, command: &Command, paths: &[u32]) -> v2::Answer {
+fn run_mixed<E: Engine>(tables: &mut Tables<E>, command: &Command, paths: &[u32]) -> v2::AnswerV2 {
     let index = tables.applied().next();
     let path = paths[usize::try_from(index.0).unwrap() % paths.len()];
     let Some(lag) = path.checked_sub(1) else { return run(tables, command).into() };
@@ -278,7 +278,7 @@ proptest! {
             attribute: "until".into(),
         });
         for replica in [&mut tables, &mut second] {
-            prop_assert_eq!(run(replica, &expire), Answer::Done);
+            prop_assert_eq!(run(replica, &expire), AnswerV1::Done);
         }
         let wire = bincode::config::legacy();
         let mut log = Vec::new();
@@ -314,7 +314,7 @@ proptest! {
             };
             for command in commands {
                 let answer = run_mixed(&mut tables, &command, &paths);
-                prop_assert_eq!(matches!(answer, v2::Answer::Rejected(_)), refused, "{:?}", command);
+                prop_assert_eq!(matches!(answer, v2::AnswerV2::Rejected(_)), refused, "{:?}", command);
                 log.push(command);
             }
             prop_assert_eq!(sorted(scan_all(&tables, scan(None, None))), shown(&twin, &[], None));
@@ -384,7 +384,7 @@ proptest! {
 fn a_batch_that_names_an_item_twice_is_refused() {
     let mut tables = replica();
     let command = batch(&[key("ann", 1)], &[("ann".into(), 1)]);
-    assert_eq!(run(&mut tables, &command), Answer::Refused(Refusal::DuplicateKeys));
+    assert_eq!(run(&mut tables, &command), AnswerV1::Refused(Refusal::DuplicateKeys));
 }
 
 /// A store written by a release that kept no counts is counted when it is opened.

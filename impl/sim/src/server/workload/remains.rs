@@ -17,7 +17,7 @@ use crate::server::history::{Access, History, Key, Level, Operation, Write};
 use crate::server::machine::Machine;
 use crate::server::settle::Pending;
 use crate::server::world::{World, sleep_ms};
-use ringleader_api::{Answer, Call, Request, Wording, native};
+use ringleader_api::{ApiAnswer, Call, Request, Wording, native};
 use ringleader_protocols::host::GroupId;
 use ringleader_table::partition::PartitionInfo;
 use ringleader_table::request::{Found, Read};
@@ -53,7 +53,7 @@ fn values_on(machine: &Machine, table: &Table, key: Key) -> Option<Vec<(GroupId,
         }
         let found = store.blocking(|| reader.read_eventual(|it| it.tables().lookup(&read)));
         let Ok(Found::Item { item, .. }) = found? else { return None };
-        let answer = Answer::GetItem { item, consumed: None }.encode();
+        let answer = ApiAnswer::GetItem { item, consumed: None }.encode();
         Some((group, number_in(&serde_json::from_slice::<Value>(&answer).ok()?["Item"], "v")))
     };
     Some(node.groups().into_iter().filter_map(value_in).collect())

@@ -15,7 +15,7 @@ use ringleader_table::Records;
 use ringleader_table::Tables;
 use ringleader_table::global::{self, Replica, Step, schema_for};
 use ringleader_table::partition::Schema;
-use ringleader_table::request::{Answer, Command, Found, Operation, Read};
+use ringleader_table::request::{Command, Found, Operation, Read, TableAnswer};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -363,8 +363,10 @@ impl Region {
         let mut execute = |operation: Operation| {
             tables.execute(tables.applied().next(), &Command::new(operation, now)).unwrap()
         };
-        if matches!(execute(operation), Answer::Rejected(_) | Answer::Global(global::Answer::Stale))
-        {
+        if matches!(
+            execute(operation),
+            TableAnswer::Rejected(_) | TableAnswer::Global(global::GlobalAnswer::Stale)
+        ) {
             return None;
         }
         for _ in 0..4 {

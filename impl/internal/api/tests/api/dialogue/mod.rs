@@ -1,6 +1,6 @@
 //! Helpers that pass a body to the parser, and return the typed request or the error message.
 
-use ringleader_api::{Answer, ApiError, Call, Request, Wording, parse_call};
+use ringleader_api::{ApiAnswer, ApiError, Call, Request, Wording, parse_call};
 use ringleader_item::{IndexName, TableName};
 
 /// Parses a request. Looks through the calls that only defer a check until the table or the account is known.
@@ -39,7 +39,7 @@ pub(crate) fn refused(operation: &str, body: &str) -> String {
     }
 }
 
-pub(crate) fn body(answer: &Answer) -> String {
+pub(crate) fn body(answer: &ApiAnswer) -> String {
     String::from_utf8(answer.encode()).unwrap()
 }
 

@@ -4,7 +4,7 @@
 use super::{carry_out, cases, stored, table};
 use proptest::prelude::*;
 use ringleader_api::partiql::Backend;
-use ringleader_api::{Answer, ApiError, Call, Request, Wording, Written, parse_call};
+use ringleader_api::{ApiAnswer, ApiError, Call, Request, Wording, Written, parse_call};
 use ringleader_item::{
     PackedItem, Page, TableDescription, TableDetails, TableId, TableName, TableReport,
 };
@@ -41,21 +41,21 @@ impl Backend for OneItem {
         Ok(TableReport::from(description).into())
     }
 
-    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+    async fn execute(&self, request: Request) -> Result<ApiAnswer, ApiError> {
         carry_out(&request.clone().into());
         let item = Some(PackedItem::pack(&stored()));
         let page =
             Page { items: Some(item.iter().cloned().collect()), count: 1, scanned: 1, last: None };
         Ok(match request {
-            Request::GetItem(_) => Answer::GetItem { item, consumed: None },
-            Request::Query(_) | Request::Scan(_) => Answer::Scan { page, consumed: None },
+            Request::GetItem(_) => ApiAnswer::GetItem { item, consumed: None },
+            Request::Query(_) | Request::Scan(_) => ApiAnswer::Scan { page, consumed: None },
             Request::TransactGetItems(_) => {
-                Answer::TransactGetItems { items: vec![item], consumed: vec![] }
+                ApiAnswer::TransactGetItems { items: vec![item], consumed: vec![] }
             }
             Request::TransactWriteItems(_) => {
-                Answer::TransactWriteItems { collections: [].into(), consumed: vec![] }
+                ApiAnswer::TransactWriteItems { collections: [].into(), consumed: vec![] }
             }
-            _ => Answer::UpdateItem(Written::from(item)),
+            _ => ApiAnswer::UpdateItem(Written::from(item)),
         })
     }
 

@@ -8,7 +8,7 @@
 use super::{Schemas, by_table};
 use crate::router::{Consistency, Key, Router, Target};
 use crate::service::Service;
-use ringleader_api::{Answer, ApiError};
+use ringleader_api::{ApiAnswer, ApiError};
 use ringleader_item::{
     Consumed, ConsumedKind, Get, Item, Price, Refusal, TransactPart, TransactWrite, Units,
 };
@@ -23,7 +23,10 @@ const FAN_OUT_MAX: usize = 25;
 impl Service {
     /// Waits until every part of the transaction is applied, and then answers. The request is
     /// charged as a read of its items.
-    pub(super) async fn answer_repeated(&self, write: &TransactWrite) -> Result<Answer, ApiError> {
+    pub(super) async fn answer_repeated(
+        &self,
+        write: &TransactWrite,
+    ) -> Result<ApiAnswer, ApiError> {
         // Report a failure as "in progress". Any other error would tell the client that the
         // transaction has not committed.
         let in_progress = |_| ApiError::from(Refusal::TransactionInProgress);
@@ -40,7 +43,7 @@ impl Service {
                 consumed.extend(Consumed::new(part.table(), kind, units, write.capacity));
             }
         }
-        Ok(Answer::TransactWriteItems {
+        Ok(ApiAnswer::TransactWriteItems {
             collections: BTreeMap::new(),
             consumed: by_table(consumed),
         })

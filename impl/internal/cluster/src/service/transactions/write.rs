@@ -4,7 +4,7 @@
 use super::{Schemas, by_table};
 use crate::clock::unix_ms;
 use crate::service::Service;
-use ringleader_api::{Answer as ApiAnswer, ApiError};
+use ringleader_api::{ApiAnswer, ApiError};
 use ringleader_group_state::routed::{Ended, Transaction};
 use ringleader_item::{CancellationReason, Refusal, TransactPart, TransactWrite};
 use ringleader_protocols::transaction::TransactionId;

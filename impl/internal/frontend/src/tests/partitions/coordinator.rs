@@ -36,11 +36,11 @@ impl Shop {
         &self,
         item: &Location,
         operation: two_phase::Operation,
-    ) -> two_phase::Answer {
+    ) -> two_phase::TwoPhaseAnswer {
         self.other.partitions(&item.table, None).await.unwrap();
         let group = self.other.owner(&item.table, None, partition::token_of(&item.key));
         let answer = self.other.write_in(group, request::Operation::TwoPhase(operation)).await;
-        let Ok(Some(request::Answer::TwoPhase(answer))) = answer else { panic!("{answer:?}") };
+        let Ok(Some(request::TableAnswer::TwoPhase(answer))) = answer else { panic!("{answer:?}") };
         answer
     }
 
@@ -63,7 +63,8 @@ impl Shop {
         let items = vec![item.clone()];
         let prepare =
             two_phase::Operation::Prepare { transaction, primary, write, items, token: None };
-        matches!(self.step(&item, prepare).await, two_phase::Answer::Prepared(..)).then_some(item)
+        matches!(self.step(&item, prepare).await, two_phase::TwoPhaseAnswer::Prepared(..))
+            .then_some(item)
     }
 
     /// Locks the items of two puts for a new transaction. The first item is the primary.
@@ -86,7 +87,7 @@ impl Shop {
         let decide = two_phase::Operation::Decide { transaction, proposal, items, token: None };
         matches!(
             self.step(&primary, decide).await,
-            two_phase::Answer::Decided(Decision::Commit, ..)
+            two_phase::TwoPhaseAnswer::Decided(Decision::Commit, ..)
         )
     }
 

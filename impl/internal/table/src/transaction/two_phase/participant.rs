@@ -4,7 +4,7 @@
 //! cannot fail.
 
 use crate::request::partition::{Source, token_of};
-use crate::request::two_phase::{Answer, Location, Operation, RequestToken};
+use crate::request::two_phase::{Location, Operation, RequestToken, TwoPhaseAnswer};
 use crate::state::locks::{Committed, FLOOR, Prepared};
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::Fork;
@@ -24,7 +24,7 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         operation: &Operation,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TwoPhaseAnswer, Stop<E::Error>> {
         match operation {
             Operation::Prepare { transaction, primary, write, items, token } => {
                 self.prepare(batch, (*transaction, primary), (write, items), token.as_ref())
@@ -51,7 +51,7 @@ impl<E: Engine> Tables<E> {
                         Ok(None) | Err(_) => {}
                     }
                 }
-                Ok(Answer::Done)
+                Ok(TwoPhaseAnswer::Done)
             }
             Operation::Forget { transaction, primary } => {
                 let key = primary.commit_key(*transaction);
@@ -59,7 +59,7 @@ impl<E: Engine> Tables<E> {
                     self.owner_of(primary)?;
                 }
                 batch.delete(key);
-                Ok(Answer::Done)
+                Ok(TwoPhaseAnswer::Done)
             }
         }
     }
@@ -81,10 +81,10 @@ impl<E: Engine> Tables<E> {
         (transaction, primary): (TransactionId, &Location),
         (write, items): (&TransactWrite, &[Location]),
         token: Option<&RequestToken>,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TwoPhaseAnswer, Stop<E::Error>> {
         for item in items {
             if self.owner_of(item)?.is_none() {
-                return Ok(Answer::OtherTable);
+                return Ok(TwoPhaseAnswer::OtherTable);
             }
         }
         if items.contains(primary) {
@@ -95,15 +95,15 @@ impl<E: Engine> Tables<E> {
                 }
                 let now = TokenTime::new(batch, batch.context.now_unix_ms);
                 if self.is_repeated(primary, token, *fingerprint, now)? {
-                    return Ok(Answer::Repeated);
+                    return Ok(TwoPhaseAnswer::Repeated);
                 }
             }
             if !self.open.floor.admits(transaction) {
-                return Ok(Answer::BelowFloor(self.open.floor));
+                return Ok(TwoPhaseAnswer::BelowFloor(self.open.floor));
             }
         }
         if self.open.bytes >= OPEN_BYTES_MAX {
-            return Ok(Answer::Cancelled(vec![
+            return Ok(TwoPhaseAnswer::Cancelled(vec![
                 CancellationReason::TransactionConflict;
                 items.len()
             ]));
@@ -112,7 +112,7 @@ impl<E: Engine> Tables<E> {
         let (consumed, collections) = match self.do_parts(&mut trial, write) {
             Ok(sums) => sums.into_parts(),
             Err(Stop::Rejected(Rejection::Refused(Refusal::TransactionCancelled(reasons)))) => {
-                return Ok(Answer::Cancelled(reasons));
+                return Ok(TwoPhaseAnswer::Cancelled(reasons));
             }
             Err(stop) => return Err(stop),
         };
@@ -134,13 +134,13 @@ impl<E: Engine> Tables<E> {
         // Have the leader start watching the locks, which it times by its own clock.
         batch.falls_due(1);
         if items.iter().any(|item| self.journals.is_open(item.id)) {
-            return Ok(Answer::PreparedAt(
+            return Ok(TwoPhaseAnswer::PreparedAt(
                 consumed,
                 collections,
                 self.journals.clock.earliest_commit(),
             ));
         }
-        Ok(Answer::Prepared(consumed, collections))
+        Ok(TwoPhaseAnswer::Prepared(consumed, collections))
     }
 
     fn decide(
@@ -149,7 +149,7 @@ impl<E: Engine> Tables<E> {
         (transaction, proposal): (TransactionId, Decision),
         items: &[Location],
         token: Option<&RequestToken>,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TwoPhaseAnswer, Stop<E::Error>> {
         let Some(primary) = items.first() else {
             return Err(Stop::invalid("A transaction has no part"));
         };
@@ -162,7 +162,7 @@ impl<E: Engine> Tables<E> {
         let is_home = || self.partitionings.values().all(|it| it.is_home);
         let is_gone = self.by_id(primary.id).is_none() && is_home();
         if !is_committed && (is_gone || self.owner_of(primary)?.is_none()) {
-            return Ok(Answer::OtherTable);
+            return Ok(TwoPhaseAnswer::OtherTable);
         }
         let lock = self.open.prepared(&primary.lock_key()).map(|prepared| prepared.lock);
         let (decision, floor) = self.open.floor.decide(transaction, proposal, lock, is_committed);
@@ -190,7 +190,7 @@ impl<E: Engine> Tables<E> {
                 finished.push(part);
             }
         }
-        Ok(Answer::Decided(decision, Parts::from_iter(finished), unix_ms))
+        Ok(TwoPhaseAnswer::Decided(decision, Parts::from_iter(finished), unix_ms))
     }
 
     fn finish(

@@ -5,7 +5,7 @@
 //! there, whether it runs as one log entry or in two phases. The entry in the group's token queue
 //! refers to that copy, and both expire together.
 
-use crate::request::Answer;
+use crate::request::TableAnswer;
 use crate::request::partition::token_of;
 use crate::request::two_phase::Location;
 use crate::state::engine::after_cursor;
@@ -73,7 +73,7 @@ impl<E: Engine> Tables<E> {
         write: &TransactWrite,
         fingerprint: u128,
         now_unix_ms: u64,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableAnswer, Stop<E::Error>> {
         let first = write.parts.first().and_then(|part| {
             let table = self.find(part.table()).ok()?;
             let key = key_of(table, part).ok()?.as_bytes().to_vec();

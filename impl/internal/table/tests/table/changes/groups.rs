@@ -13,7 +13,7 @@ use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::{Store, StoreOptions, View};
 use ringleader_table::Tables;
-use ringleader_table::changes::{Answer, Delivery, Found, Operation, Read, Work};
+use ringleader_table::changes::{ChangesAnswer, Delivery, Found, Operation, Read, Work};
 use ringleader_table::partition::{self, Source, token_of};
 use ringleader_table::wire::v1::Command;
 use ringleader_table::wire::{v2, v3};
@@ -62,7 +62,7 @@ impl Groups {
         &mut self,
         group: usize,
         operation: impl Into<v3::Operation>,
-    ) -> v3::Answer {
+    ) -> v3::AnswerV3 {
         let tables = &mut self.all[group];
         let command = v3::Command::new(operation, self.now_unix_ms);
         let answer = tables.apply_v3(tables.applied().next(), &command).unwrap();
@@ -71,9 +71,9 @@ impl Groups {
         answer
     }
 
-    pub(crate) fn change(&mut self, group: usize, operation: Operation) -> Answer {
+    pub(crate) fn change(&mut self, group: usize, operation: Operation) -> ChangesAnswer {
         match self.apply(group, v3::Operation::Changes(operation)) {
-            v3::Answer::Changes(answer) => answer,
+            v3::AnswerV3::Changes(answer) => answer,
             other => panic!("{other:?}"),
         }
     }
@@ -112,12 +112,12 @@ impl Groups {
         token_of(schema.key_of_item(&PackedItem::pack(key)).unwrap().as_bytes())
     }
 
-    pub(crate) fn write(&mut self, key: &Item, command: Command) -> v3::Answer {
+    pub(crate) fn write(&mut self, key: &Item, command: Command) -> v3::AnswerV3 {
         self.apply(self.owner(&source(None), Self::token(key)), command)
     }
 
     /// Detaches a source, or splits the partition that owns the token `after`.
-    pub(crate) fn fork(&mut self, source: Source, after: Token) -> v3::Answer {
+    pub(crate) fn fork(&mut self, source: Source, after: Token) -> v3::AnswerV3 {
         let group = self.owner(&source, after);
         let initial_config = InitialConfig::new(
             GroupId(128 + self.all.len() as u64),
@@ -136,7 +136,7 @@ impl Groups {
     }
 
     /// Changes the table in its home group only.
-    pub(crate) fn update(&mut self, edit: impl FnOnce(&mut TableChange)) -> v3::Answer {
+    pub(crate) fn update(&mut self, edit: impl FnOnce(&mut TableChange)) -> v3::AnswerV3 {
         let mut change = TableChange::from(UpdateTable {
             table: shop::name("orders"),
             billing: None,
@@ -177,7 +177,8 @@ impl Groups {
         let mut rest = Some(KeyRange::EVERYTHING);
         while let Some(range) = rest {
             let part = Operation::Deliver(delivery.part(range));
-            let Answer::Delivered(owned) = self.change(self.owner(&index, range.first()), part)
+            let ChangesAnswer::Delivered(owned) =
+                self.change(self.owner(&index, range.first()), part)
             else {
                 return false;
             };

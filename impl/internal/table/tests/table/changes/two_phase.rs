@@ -11,7 +11,9 @@ use ringleader_item::{
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::transaction::{Decision, Floor, TransactionId};
 use ringleader_table::partition::Schema;
-use ringleader_table::two_phase::{self, Answer, Found, ItemState, Location, Operation, Read};
+use ringleader_table::two_phase::{
+    self, Found, ItemState, Location, Operation, Read, TwoPhaseAnswer,
+};
 use ringleader_table::wire::v1::Command;
 use ringleader_table::wire::{v2, v3};
 
@@ -71,14 +73,14 @@ impl Groups {
         self.owner(&source(None), token_of(part))
     }
 
-    fn step(&mut self, part: usize, operation: Operation) -> Answer {
+    fn step(&mut self, part: usize, operation: Operation) -> TwoPhaseAnswer {
         match self.apply(self.owner_of(part), v3::Operation::TwoPhase(operation)) {
-            v3::Answer::TwoPhase(answer) => answer,
+            v3::AnswerV3::TwoPhase(answer) => answer,
             other => panic!("{other:?}"),
         }
     }
 
-    fn prepare(&mut self, transaction: TransactionId, part: usize) -> Answer {
+    fn prepare(&mut self, transaction: TransactionId, part: usize) -> TwoPhaseAnswer {
         let (primary, token) = (items(&[0]).remove(0), Some(("token".to_owned(), 5)));
         let (write, items) = (write(&[part]), items(&[part]));
         self.step(part, Operation::Prepare { transaction, primary, write, items, token })
@@ -87,7 +89,7 @@ impl Groups {
     fn decide(&mut self, proposal: Decision) -> Decision {
         let (items, token) = (items(&[0, 1]), Some(("token".to_owned(), 5)));
         match self.step(0, Operation::Decide { transaction: ID, proposal, items, token }) {
-            Answer::Decided(decision, ..) => decision,
+            TwoPhaseAnswer::Decided(decision, ..) => decision,
             other => panic!("{other:?}"),
         }
     }
@@ -120,7 +122,7 @@ impl Groups {
 fn locks_follow_a_split_and_keep_everybody_out_until_the_commit() {
     with_partition(|groups| {
         for part in 0..2 {
-            assert!(matches!(groups.prepare(ID, part), Answer::Prepared(..)));
+            assert!(matches!(groups.prepare(ID, part), TwoPhaseAnswer::Prepared(..)));
         }
         groups.fork(source(None), token_of(0));
         groups.reopen(groups.owner_of(0));
@@ -128,9 +130,9 @@ fn locks_follow_a_split_and_keep_everybody_out_until_the_commit() {
         let conflict = vec![CancellationReason::TransactionConflict];
         assert_eq!(
             groups.prepare(TransactionId::new(11, 1), 1),
-            Answer::Cancelled(conflict.clone())
+            TwoPhaseAnswer::Cancelled(conflict.clone())
         );
-        let rejected = |rejection| v3::Answer::Base(v2::Answer::Rejected(rejection));
+        let rejected = |rejection| v3::AnswerV3::Base(v2::AnswerV2::Rejected(rejection));
         assert_eq!(groups.write(&new_item(1), put(&new_item(1))), rejected(Rejection::Locked));
         let one_entry = Command::Transact { write: write(&[1]), fingerprint: 0, now_unix_ms: 0 };
         let cancelled = Refusal::TransactionCancelled(conflict).into();
@@ -158,7 +160,7 @@ fn a_late_prepare_cannot_revive_an_aborted_transaction_after_a_split() {
         assert_eq!(groups.decide(Decision::Abort), Decision::Abort);
         groups.finish(Decision::Abort);
         groups.fork(source(None), Token(token_of(0).0 - 1));
-        assert_eq!(groups.prepare(ID, 0), Answer::BelowFloor(Floor(ID.number)));
+        assert_eq!(groups.prepare(ID, 0), TwoPhaseAnswer::BelowFloor(Floor(ID.number)));
         assert_eq!(groups.decide(Decision::Commit), Decision::Abort);
         assert_eq!((groups.has(0, true), groups.has(1, true)), (Some(false), Some(false)));
         assert!(groups.is_clean());
@@ -178,9 +180,9 @@ fn a_request_token_follows_its_first_item_and_expires_there() {
         groups.fork(source(None), Token(0));
         groups.fork(source(None), Token(token_of(0).0 - 1));
         groups.settle();
-        assert_eq!(groups.prepare(ID, 0), Answer::Repeated);
-        let reused = v2::Answer::Rejected(Refusal::TokenReused.into());
-        assert_eq!(transact(groups, "token", 6), v3::Answer::Base(reused));
+        assert_eq!(groups.prepare(ID, 0), TwoPhaseAnswer::Repeated);
+        let reused = v2::AnswerV2::Rejected(Refusal::TokenReused.into());
+        assert_eq!(transact(groups, "token", 6), v3::AnswerV3::Base(reused));
         transact(groups, "token", 5);
         assert_eq!(groups.has(0, true), Some(false), "the repetition has no effect");
 
@@ -261,7 +263,10 @@ fn a_strong_read_waits_only_for_the_transaction_that_it_met_first() {
         }
         groups.finish(Decision::Commit);
         let unlocked = reads.each_ref().map(|read| find(groups, read));
-        assert!(matches!(groups.prepare(TransactionId::new(11, 1), 1), Answer::Prepared(..)));
+        assert!(matches!(
+            groups.prepare(TransactionId::new(11, 1), 1),
+            TwoPhaseAnswer::Prepared(..)
+        ));
         assert_eq!(groups.has(1, true), None, "a new read waits for the new transaction");
         assert_eq!(waiting.each_ref().map(|read| find(groups, read)), unlocked);
         assert_eq!(again(&waiting[0], &unlocked[0]), None);

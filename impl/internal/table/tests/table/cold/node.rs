@@ -4,7 +4,7 @@ use crate::partitions::groups::{Groups, HOME};
 use ringleader_protocols::host::GroupId;
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{StoreError, View};
-use ringleader_table::request::{Answer, Command, Found, Operation, Read};
+use ringleader_table::request::{Command, Found, Operation, Read, TableAnswer};
 use ringleader_table::{TableError, Tables, two_phase};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Debug, Write};
@@ -121,7 +121,7 @@ impl Cold {
         group: GroupId,
         operation: Operation,
         index_lag_ms: u32,
-    ) -> Answer {
+    ) -> TableAnswer {
         let kind = kind_of_command(&operation);
         let is_transaction = matches!(
             operation,
@@ -138,14 +138,17 @@ impl Cold {
         let factor = if is_transaction { TRANSACTION_FACTOR } else { 1 };
         let answer = self
             .measure(kind.clone(), group, factor, |it| it.execute(it.applied().next(), &command));
-        assert!(!matches!(answer, Answer::Rejected(_) | Answer::Moved(_)), "{kind}: {answer:?}");
+        assert!(
+            !matches!(answer, TableAnswer::Rejected(_) | TableAnswer::Moved(_)),
+            "{kind}: {answer:?}"
+        );
         if let Some((initial_config, view)) = self.groups.all.get_mut(&group).unwrap().take_fork() {
             self.groups.open(initial_config.group, &view);
         }
         answer
     }
 
-    pub(super) fn run(&mut self, operation: Operation) -> Answer {
+    pub(super) fn run(&mut self, operation: Operation) -> TableAnswer {
         self.run_in(HOME, operation, 0)
     }
 
@@ -169,7 +172,7 @@ impl Cold {
         let answer = store
             .blocking(|| tables.execute(tables.applied().next(), &Command::new(operation, NOW_MS)))
             .unwrap();
-        assert!(!matches!(answer, Answer::Rejected(_)), "{answer:?}");
+        assert!(!matches!(answer, TableAnswer::Rejected(_)), "{answer:?}");
     }
 
     /// Does a group's background work: the first steps of each kind on a cold store, and the others on a warm one.

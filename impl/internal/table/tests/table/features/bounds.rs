@@ -13,7 +13,7 @@ use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
 use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_table::Tables;
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::wire::v2;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -54,7 +54,7 @@ fn a_cancelled_transaction_returns_the_old_items_that_fit_an_answer() {
     put_all(&mut tables, &(0..20).map(large).collect::<Vec<_>>());
     let answer = run(&mut tables, &checks(20, &exists("none")));
     assert!(length(&answer) <= ANSWER_LENGTH_MAX, "{}", length(&answer));
-    let Answer::Refused(Refusal::TransactionCancelled(reasons)) = &answer else { panic!() };
+    let AnswerV1::Refused(Refusal::TransactionCancelled(reasons)) = &answer else { panic!() };
     let has_item = |reason: &CancellationReason| match reason {
         CancellationReason::ConditionalCheckFailed { item } => item.is_some(),
         other => panic!("{other:?}"),
@@ -91,13 +91,13 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
     let costly = Condition::new(steps).unwrap();
     assert_eq!(run_v2(&mut tables, checks(1, &costly)), super::all_written().into());
     let answer = run_v2(&mut tables, checks(9, &costly));
-    assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
+    assert!(matches!(answer, v2::AnswerV2::Rejected(Rejection::Invalid(_))), "{answer:?}");
 
     // Each check alone is within the bound, but the two together exceed it.
     let steps =
         [contains.clone()].into_iter().chain((0..5).flat_map(|_| [contains.clone(), Step::And]));
     let answer = run_v2(&mut tables, checks(2, &Condition::new(steps.collect()).unwrap()));
-    assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
+    assert!(matches!(answer, v2::AnswerV2::Rejected(Rejection::Invalid(_))), "{answer:?}");
 
     let mut filtered = query(None, "customer", "ann");
     (filtered.filter, filtered.select) = (Some(costly), Select::Count);
@@ -204,8 +204,8 @@ fn writes_are_throttled_while_the_outbox_is_full() {
         command.index_lag_ms = 1;
         tables.apply_v2(tables.applied().next(), &command).unwrap()
     };
-    assert!(matches!(lagging(1), v2::Answer::Base(Answer::Written(_))));
-    assert_eq!(lagging(2), v2::Answer::Rejected(Rejection::IndexBacklog));
+    assert!(matches!(lagging(1), v2::AnswerV2::Base(AnswerV1::Written(_))));
+    assert_eq!(lagging(2), v2::AnswerV2::Rejected(Rejection::IndexBacklog));
 }
 
 /// An engine that never flushes, and counts the tombstones that scans have to pass.

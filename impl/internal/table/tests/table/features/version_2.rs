@@ -12,11 +12,11 @@ use ringleader_item::{
 };
 use ringleader_storage::engine::MemoryEngine;
 use ringleader_table::Tables;
-use ringleader_table::wire::v1::{Answer, Command};
+use ringleader_table::wire::v1::{AnswerV1, Command};
 use ringleader_table::wire::v2;
 
 /// The answers of both versions to a command, each on a table that holds `items`.
-fn both(items: &[Item], command: &Command) -> (Answer, v2::Answer) {
+fn both(items: &[Item], command: &Command) -> (AnswerV1, v2::AnswerV2) {
     let (mut old, mut new) = (replica(), replica());
     put_all(&mut old, items);
     put_all(&mut new, items);
@@ -36,8 +36,8 @@ fn updating(action: Action) -> Update {
     }
 }
 
-fn written() -> v2::Answer {
-    Answer::Written(ringleader_table::Written::default()).into()
+fn written() -> v2::AnswerV2 {
+    AnswerV1::Written(ringleader_table::Written::default()).into()
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn size_counted_bytes_in_version_1() {
         right: Operand::Value(number(2)),
     }));
     let answers = both(&[order("ann", 1, [("title", "né".into())])], &Command::Update(command));
-    assert_eq!(answers, (Answer::Refused(Refusal::ConditionFailed { old: None }), written()));
+    assert_eq!(answers, (AnswerV1::Refused(Refusal::ConditionFailed { old: None }), written()));
 }
 
 #[test]
@@ -61,16 +61,16 @@ fn updates_of_a_missing_item_were_refused_in_version_1() {
         (Action::Remove { path: nested }, UpdateError::Place),
     ] {
         let answers = both(&[], &Command::Update(updating(action)));
-        assert_eq!(answers, (Answer::Refused(error.into()), written()));
+        assert_eq!(answers, (AnswerV1::Refused(error.into()), written()));
     }
 }
 
 #[test]
 fn an_empty_key_cancelled_a_transaction_in_version_1() {
     let (old, new) = both(&[], &transaction(vec![put_part(&key("", 1))], None, 0, 0));
-    let Answer::Refused(Refusal::TransactionCancelled(reasons)) = old else { panic!("{old:?}") };
+    let AnswerV1::Refused(Refusal::TransactionCancelled(reasons)) = old else { panic!("{old:?}") };
     assert!(matches!(reasons[..], [CancellationReason::ValidationError(_)]));
-    assert!(matches!(new, v2::Answer::Rejected(Rejection::Refused(Refusal::Key(_)))), "{new:?}");
+    assert!(matches!(new, v2::AnswerV2::Rejected(Rejection::Refused(Refusal::Key(_)))), "{new:?}");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_deleted_index_is_reported_until_its_name_is_free() {
     let report = details(&tables).report;
     assert_eq!((report.extent.status, report.indexes.len()), (TableStatus::Active, 2));
     let again = IndexUpdate::Create(global("by-state", "state", IndexProjection::All));
-    assert!(matches!(run_v2(&mut tables, change(again)), v2::Answer::Table(_)));
+    assert!(matches!(run_v2(&mut tables, change(again)), v2::AnswerV2::Table(_)));
     while maintain(&mut tables, 0) {}
     assert_eq!(scan_all(&tables, scan(Some("by-state"), None)).len(), 600);
 }
@@ -147,7 +147,7 @@ fn a_creation_succeeds_again_only_with_its_own_token() {
     };
     let first = create(1, Some(7));
     assert_eq!(create(2, Some(7)), first);
-    let exists = v2::Answer::Rejected(Refusal::TableExists(name("orders")).into());
+    let exists = v2::AnswerV2::Rejected(Refusal::TableExists(name("orders")).into());
     assert_eq!([create(3, Some(8)), create(4, None)], [exists.clone(), exists]);
     // A version 1 command keeps the options.
     run(&mut tables, &super::expire(true));

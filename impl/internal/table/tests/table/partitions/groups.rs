@@ -116,7 +116,7 @@ impl Groups {
         store.remove_view(old.engine().id());
     }
 
-    pub(crate) fn apply(&mut self, group: GroupId, command: &v3::Command) -> v3::Answer {
+    pub(crate) fn apply(&mut self, group: GroupId, command: &v3::Command) -> v3::AnswerV3 {
         let tables = self.all.get_mut(&group).unwrap();
         let index = tables.applied().next();
         let answer = patiently(&self.store, || tables.apply_v3(index, command));
@@ -130,7 +130,7 @@ impl Groups {
         &mut self,
         group: GroupId,
         operation: impl Into<v3::Operation>,
-    ) -> v3::Answer {
+    ) -> v3::AnswerV3 {
         self.apply(group, &v3::Command::new(operation, 0))
     }
 
@@ -194,7 +194,9 @@ impl Groups {
             while let Some(child) = left.pop() {
                 let set = partition::Operation::SetSchema(Box::new(change.clone()));
                 match self.run(child.group, set) {
-                    v3::Answer::Partition(partition::Answer::SchemaSet(more)) => left.extend(more),
+                    v3::AnswerV3::Partition(partition::PartitionAnswer::SchemaSet(more)) => {
+                        left.extend(more);
+                    }
                     other => panic!("{other:?}"),
                 }
             }

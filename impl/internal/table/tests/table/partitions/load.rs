@@ -6,7 +6,7 @@ use ringleader_item::{
     AttributeValue, Item, KeyAttribute, KeyKind, PackedItem, TableId, TableName, TableOptions,
 };
 use ringleader_table::backup;
-use ringleader_table::request::{Answer, Command, Operation};
+use ringleader_table::request::{Command, Operation, TableAnswer};
 use ringleader_table::wire::v2;
 
 #[test]
@@ -39,5 +39,5 @@ fn a_load_fetches_what_its_indexes_need_together() {
         groups.store.run_jobs().unwrap();
         tables.execute(tables.applied().next(), &command).ok()
     });
-    assert_eq!(answer, Some(Answer::Backup(backup::Answer::Done)));
+    assert_eq!(answer, Some(TableAnswer::Backup(backup::BackupAnswer::Done)));
 }

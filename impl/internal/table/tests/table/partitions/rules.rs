@@ -12,7 +12,7 @@ use ringleader_protocols::keyspace::Epoch;
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::load::{SplitPolicy, Unsplittable};
 use ringleader_table::partition::{self, Advice, ForkRefusal, NoSplit, Operation};
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::wire::v3::Session;
 use ringleader_table::wire::{v2, v3};
 
@@ -27,15 +27,15 @@ fn with_customers(count: usize) -> Groups {
     groups
 }
 
-fn refusal(answer: v3::Answer) -> ForkRefusal {
-    let v3::Answer::Partition(partition::Answer::Refused(refusal)) = answer else {
+fn refusal(answer: v3::AnswerV3) -> ForkRefusal {
+    let v3::AnswerV3::Partition(partition::PartitionAnswer::Refused(refusal)) = answer else {
         panic!("{answer:?}")
     };
     refusal
 }
 
-fn rejected(refusal: Refusal) -> v3::Answer {
-    v3::Answer::Base(v2::Answer::Rejected(Rejection::Refused(refusal)))
+fn rejected(refusal: Refusal) -> v3::AnswerV3 {
+    v3::AnswerV3::Base(v2::AnswerV2::Rejected(Rejection::Refused(refusal)))
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn older_commands_and_reads_respect_ownership() {
     let mut groups = with_customers(1);
     groups.fork(MIDDLE);
     let (home, busy) = (groups.all.get_mut(&HOME).unwrap(), Refusal::TableBusy(name("orders")));
-    assert_eq!(run(home, &put(&key("c0", 1))), Answer::Refused(busy.clone()));
-    assert!(matches!(run_v2(home, put(&key("c0", 1))), v2::Answer::Moved(_)));
+    assert_eq!(run(home, &put(&key("c0", 1))), AnswerV1::Refused(busy.clone()));
+    assert!(matches!(run_v2(home, put(&key("c0", 1))), v2::AnswerV2::Moved(_)));
     let get = Get::new(name("orders"), key("c0", 0));
     assert_eq!(home.stored_item(&get).unwrap(), Err(busy.clone()));
     assert_eq!(home.read_v1(&Read::Scan(scan(None, None))).unwrap(), Found::Refused(busy));
@@ -109,10 +109,10 @@ fn a_resent_command_takes_effect_once_also_across_a_split() {
     groups.move_by_snapshot(FIRST);
     groups.restart();
     assert_eq!(groups.apply(FIRST, &sent[5].0), sent[5].1, "the key has moved, the answer not");
-    assert_eq!(groups.apply(FIRST, &sent[4].0), v3::Answer::SessionExpired { floor: 6 });
+    assert_eq!(groups.apply(FIRST, &sent[4].0), v3::AnswerV3::SessionExpired { floor: 6 });
     let new = put_in_session(9, 0, Session::new(7, 9));
-    assert!(matches!(groups.apply(FIRST, &new), v3::Answer::Base(v2::Answer::Moved(_))));
-    assert!(matches!(groups.apply(right, &new), v3::Answer::Base(v2::Answer::Base(_))));
+    assert!(matches!(groups.apply(FIRST, &new), v3::AnswerV3::Base(v2::AnswerV2::Moved(_))));
+    assert!(matches!(groups.apply(right, &new), v3::AnswerV3::Base(v2::AnswerV2::Base(_))));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_forgotten_session_is_refused_and_not_applied_again() {
         groups.apply(HOME, &other);
     }
     groups.restart();
-    assert_eq!(groups.apply(HOME, &first), v3::Answer::SessionExpired { floor: 10 });
+    assert_eq!(groups.apply(HOME, &first), v3::AnswerV3::SessionExpired { floor: 10 });
     let stored = groups.store.blocking(|| contents(groups.all[&HOME].engine()));
     assert_eq!(stored.keys().filter(|key| key[0] == 0x0b).count(), 4_096 + 1);
 }
@@ -164,7 +164,10 @@ fn a_deleted_table_keeps_its_name_until_every_partition_knows() {
         assert!(stored.keys().all(|key| [0x0a, 0x0f, 0x1b].contains(&key[0])), "{stored:?}");
     }
     assert_ne!(groups.run(HOME, Command::CreateTable(again)), exists);
-    assert!(matches!(groups.run(HOME, put(&key("c0", 0))), v3::Answer::Base(v2::Answer::Base(_))));
+    assert!(matches!(
+        groups.run(HOME, put(&key("c0", 0))),
+        v3::AnswerV3::Base(v2::AnswerV2::Base(_))
+    ));
 }
 
 #[test]

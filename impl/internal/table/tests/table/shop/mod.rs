@@ -10,7 +10,7 @@ use ringleader_item::{
     TableDefinition, TableDescription, TableId, TableName,
 };
 use ringleader_storage::engine::{Engine, MemoryEngine};
-use ringleader_table::wire::v1::{Answer, Command, Found, Read};
+use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::wire::v2;
 use ringleader_table::{Tables, Written};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub(crate) fn replica() -> Tables<MemoryEngine> {
     tables
 }
 
-pub(crate) fn run<E: Engine>(tables: &mut Tables<E>, command: &Command) -> Answer {
+pub(crate) fn run<E: Engine>(tables: &mut Tables<E>, command: &Command) -> AnswerV1 {
     tables.apply_v1(tables.applied().next(), command).unwrap()
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn upkeep<E: Engine>(tables: &mut Tables<E>, now_unix_s: u64) -> usiz
             panic!("no upkeep")
         };
         let Some(command) = next else { return done };
-        assert_eq!(run(tables, &command), Answer::Done);
+        assert_eq!(run(tables, &command), AnswerV1::Done);
     }
     unreachable!()
 }
@@ -109,7 +109,7 @@ pub(crate) fn delete(customer: &str, order: i64) -> Command {
 
 pub(crate) fn put_all<E: Engine>(tables: &mut Tables<E>, items: &[Item]) {
     for item in items {
-        assert_eq!(run(tables, &put(item)), Answer::Written(Written::default()));
+        assert_eq!(run(tables, &put(item)), AnswerV1::Written(Written::default()));
     }
 }
 
@@ -205,7 +205,7 @@ pub(crate) fn contents<E: Engine>(engine: &E) -> BTreeMap<Vec<u8>, Vec<u8>> {
 pub(crate) fn run_v2<E: Engine>(
     tables: &mut Tables<E>,
     operation: impl Into<v2::Operation>,
-) -> v2::Answer {
+) -> v2::AnswerV2 {
     tables.apply_v2(tables.applied().next(), &v2::Command::new(operation, 0)).unwrap()
 }
 
