@@ -136,6 +136,9 @@ impl Waiting {
 ///
 /// # Errors
 /// When no seed is in a cluster, and some seed cannot be locked.
+///
+/// # Panics
+/// Never: an attempt names only the processes that it was given.
 pub async fn initiate(
     seeds: &[String],
     cluster: Cluster,

@@ -247,6 +247,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Starts data-loss detection, in which this node and its peers check each other for lost data.
     /// `end` is the end of this node's log. Call this before the node's tasks first run, and spawn
     /// the returned future.
+    ///
+    /// # Panics
+    /// On a node without a store.
     #[must_use]
     pub fn start_data_loss_detection(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
         let (network, peers) = (Rc::clone(&self.0.network), self.peers());

@@ -117,6 +117,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
     }
 
     /// Like [`Node::start`], but takes a listener that may be simulated.
+    ///
+    /// # Errors
+    /// As for [`Node::start`].
+    ///
+    /// # Panics
+    /// As for [`Node::start`].
     pub fn start_on(
         NodeOptions { options, cluster, joined, flight_dir, crash_dump_key }: NodeOptions,
         (wal, recovered): (Wal, &Recovered),

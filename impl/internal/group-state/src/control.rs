@@ -59,6 +59,9 @@ pub fn initial_config_entry(
 }
 
 /// Encodes a partition operation as a log entry.
+///
+/// # Errors
+/// When it is too long.
 pub fn partition_entry(
     operation: partition::Operation,
     unix_ms: u64,

@@ -53,6 +53,9 @@ pub trait Types<M> {
     fn required_version(command: &Self::Command) -> u64;
 
     /// Encodes a query, and checks that it decodes again.
+    ///
+    /// # Errors
+    /// When the query breaks a limit of the encoding.
     fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError>;
 }
 

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The operations on files and directories that a node needs in addition to those of a [`Disk`].
+#[expect(clippy::missing_errors_doc, reason = "every error is that of the file system")]
 pub trait Files {
     /// Returns the length of a file, an arbitrary number for a directory, or `None` if the path
     /// does not exist.

@@ -84,6 +84,9 @@ fn write_entry(
 
 /// Writes a tombstone for a home group, so that a configured node with a new store does not start
 /// its initial replica of that group (`REGISTRY-1`).
+///
+/// # Errors
+/// When the tombstone cannot be encoded.
 pub fn give_up_configured(store: &Store, home: GroupId) -> Result<(), StateError> {
     write_entry(store, home, home.0, &Registered::Tombstone(0))
 }
@@ -169,6 +172,9 @@ impl<S: ReplicatedState> Host<S> {
 
     /// Restarts a group with an empty state. See [`Registry::recreate`]. Does nothing if a replica
     /// of the group is already about to start.
+    ///
+    /// # Errors
+    /// When the store or the state machine's storage fails.
     pub fn recreate(&mut self, now: Now, group: GroupId, version: u64) -> Result<(), StateError> {
         let Some(store) = self.store.clone() else { return Ok(()) };
         if self.lifecycle.unstarted.contains_key(&group)

@@ -50,6 +50,9 @@ impl<S: ReplicatedState> Host<S> {
 
     /// Makes a replica append a forced configuration, unless its log has changed since the recovery
     /// was planned.
+    ///
+    /// # Errors
+    /// When the store or the state machine's storage fails.
     pub fn force(&mut self, now: Now, group: GroupId, force: Force) -> Result<(), StateError> {
         let message = self.replica(group).and_then(|it| force.message(it.group()));
         // The message needs a sender. Choose a slot that is not a voter, because no voter may

@@ -10,6 +10,9 @@ impl<S: ReplicatedState> Host<S> {
     /// Sets a group's permanent learners. Learners that are not in the replica's peer list are
     /// ignored, and a leader forgets all learners when it steps down, so the driver must repeat
     /// this call.
+    ///
+    /// # Errors
+    /// When the store or the state machine's storage fails.
     pub fn set_learners(
         &mut self,
         now: Now,
@@ -27,6 +30,9 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     /// Makes a replica begin a checkpoint in its next turn.
+    ///
+    /// # Errors
+    /// When the store or the state machine's storage fails.
     pub fn request_checkpoint(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         if let Some(hosted) = self.touch(group) {
             hosted.replica.snapshots.interval.request();

@@ -89,6 +89,9 @@ impl WalTrimmer {
     ///
     /// # Errors
     /// Any error of the disk.
+    ///
+    /// # Panics
+    /// If another thread has panicked while it held the spare segments.
     pub fn release_spares(&self) -> Result<(), WriteError> {
         let mut spares = self.shared.spares.lock().expect("nothing panics under this lock");
         std::iter::from_fn(|| spares.take()).try_for_each(|number| self.remove(number))

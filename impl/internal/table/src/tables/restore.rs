@@ -101,7 +101,10 @@ impl<E: Engine> Tables<E> {
         &self.creations
     }
 
-    /// Applies the entry at `index` of the log. It fails as [`Tables::execute`] does.
+    /// Applies the entry at `index` of the log.
+    ///
+    /// # Errors
+    /// As for [`Tables::execute`].
     pub fn restore(
         &mut self,
         index: LogIndex,
