@@ -164,7 +164,7 @@ pub(crate) const NO_REPLICA_MAX: Duration = Duration::from_millis(300);
 /// down the client, which would otherwise retry at once.
 pub(crate) const BEHIND_MAX: Duration = Duration::from_millis(500);
 
-/// The number of nodes that a request tries in a row before it waits for [`ROUTE_RETRY_INTERVAL`].
+/// The number of nodes that a request tries in a row before it waits for `ROUTE_RETRY_INTERVAL`.
 pub(crate) const HOPS_MAX: usize = 8;
 
 /// The maximum number of cached leaders of groups that have no local replica. A full cache takes

@@ -369,7 +369,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     ///
     /// # Errors
     /// [`CallError::NotSent`] if the service certainly did not run, and otherwise [`CallError::Unknown`]:
-    /// the connection broke, or no answer came within [`crate::limits::CALL_TIMEOUT`].
+    /// the connection broke, or no answer came within `limits::CALL_TIMEOUT`.
     pub async fn call(&self, to: NodeId, service: u8, request: Bytes) -> Result<Bytes, CallError> {
         self.0.services.call(to, service, request).await
     }
@@ -391,14 +391,14 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// replica.
     ///
     /// # Panics
-    /// On a client, and for a stream outside [`crate::limits::JOURNAL_STREAMS`].
+    /// On a client, and for a stream outside `limits::JOURNAL_STREAMS`.
     #[must_use]
     pub fn journal(&self, stream: u64) -> Journal {
         Journal::new(Rc::clone(self.0.journals.as_ref().expect("a client has no log")), stream)
     }
 
     /// Starts the store's queued jobs, and returns when the next job has completed, or after
-    /// [`STORE_PROGRESS_MAX`]. The caller should then retry the operation that was pending.
+    /// `STORE_PROGRESS_MAX`. The caller should then retry the operation that was pending.
     pub async fn store_progress(&self) {
         let _ = timeout(STORE_PROGRESS_MAX, self.0.local.store_progress()).await;
     }

@@ -9,7 +9,7 @@
 //! that the server runs the same machine that the model checker explores. The replay runs at the
 //! end of every simulator run, and whenever a node with [`Replay::Checked`] stops.
 //!
-//! Another process can replay a [`Flight::recording`] with [`retell`].
+//! Another process can replay a `Flight::recording` with [`retell`].
 
 use ringleader_core::group::{Entry, Message, Payload, Request};
 use ringleader_core::ids::Tick;

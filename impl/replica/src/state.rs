@@ -21,7 +21,7 @@ impl StateError {
     }
 
     /// Returns the special error for a call that has to wait for the disk. This is not a failure:
-    /// the call has had no effect, and the replica repeats it after [`crate::Replica::resume`].
+    /// the call has had no effect, and the replica repeats it after `Replica::resume`.
     #[must_use]
     pub fn pending() -> Self {
         Self::new(Pending)

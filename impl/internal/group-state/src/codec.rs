@@ -47,7 +47,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, EncodeError> {
     codec::encode(value, COMMAND_LENGTH_MAX).map(Bytes::from)
 }
 
-/// The log entry of [`NO_OP`].
+/// The log entry of `NO_OP`.
 pub(crate) fn no_op() -> Bytes {
     encode(&NO_OP).expect("it is a few bytes long")
 }

@@ -339,7 +339,7 @@ impl UpdateProgram {
         })
     }
 
-    /// Like [`UpdateProgram::apply_under`], but for a stored item. Unpacks only the attributes that
+    /// Like `UpdateProgram::apply_under`, but for a stored item. Unpacks only the attributes that
     /// the update names.
     ///
     /// # Errors

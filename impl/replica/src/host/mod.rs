@@ -286,7 +286,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Advances the transfer of a repair snapshot. See [`Replica::send_repair_snapshot`].
+    /// Advances the transfer of a repair snapshot. See `Replica::send_repair_snapshot`.
     pub fn send_repair_snapshot(
         &mut self,
         group: GroupId,

@@ -31,7 +31,7 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     done.map_err(|panic| message_of(panic.as_ref()))
 }
 
-/// Returns whether a panic on this thread would be caught by [`caught`].
+/// Returns whether a panic on this thread would be caught by `caught`.
 #[must_use]
 pub fn is_catching() -> bool {
     CATCHING.get()

@@ -101,7 +101,7 @@ pub struct Options {
     /// The log's owner, such as a node's id. Another owner's directory is refused.
     pub owner: u64,
     /// Length of each segment file: a multiple of [`BLOCK_LENGTH`], at least two blocks.
-    /// Records longer than [`Options::payload_length_max`] do not fit.
+    /// Records longer than `Options::payload_length_max` do not fit.
     pub segment_length: u64,
 }
 

@@ -146,7 +146,7 @@ impl Wal {
     /// a `commit` has returned a higher position.
     ///
     /// # Panics
-    /// When the payload is longer than [`Options::payload_length_max`].
+    /// When the payload is longer than `Options::payload_length_max`.
     pub fn append(&mut self, stream: u64, payload: &[u8]) -> Lsn {
         let limit = self.shared.options.payload_length_max();
         assert!(
