@@ -16,7 +16,7 @@ use crate::wal::{Journal, Journals};
 use bytes::Bytes;
 use ringleader_core::group::Change;
 use ringleader_core::ids::ReplicaId;
-use ringleader_protocols::host::data_loss::Runs;
+use ringleader_protocols::history::Runs;
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{ReplicatedState, Role, Status};

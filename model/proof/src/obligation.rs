@@ -7,7 +7,6 @@
 //! axioms and guards only remove cases. The importing file therefore repeats an obligation only if
 //! it adds an assignment, in that action, to state that the invariant reads.
 
-use crate::smt::Encoder;
 use crate::syntax::{Action, Claim, ClaimKind, Protocol, Target};
 
 /// A proof obligation: one of the statements that together make up a proof.
@@ -30,15 +29,6 @@ impl Obligation<'_> {
             (_, Some(action)) => format!("{}.{claim}", action.name),
             (_, None) => claim.to_owned(),
         }
-    }
-
-    /// Returns the solver's input in SMT-LIB. The script is unsatisfiable if and only if the
-    /// obligation holds. For a `reachable` query, it is satisfiable if a run with at most three
-    /// elements of each sort reaches the target.
-    #[must_use]
-    pub fn script(&self) -> String {
-        let instance = matches!(self.question, Question::Run(..)).then(|| self.protocol.up_to(3));
-        Encoder::script(self.protocol, self.question, instance.as_ref())
     }
 }
 

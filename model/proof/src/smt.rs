@@ -5,7 +5,7 @@
 //! quantifier over a finite sort is then expanded, so a finite instance is always decidable.
 
 use crate::instance::{Extent, Instance};
-use crate::obligation::Question;
+use crate::obligation::{Obligation, Question};
 use crate::syntax::{
     Action, Claim, Expression, Meaning, Operator, Protocol, Sort, Symbol, Target, Variable, tuples,
 };
@@ -486,5 +486,16 @@ impl<'a> Encoder<'a> {
             }
         };
         call(&head, operands.iter().map(|it| self.expression(it, scope, moment)))
+    }
+}
+
+impl Obligation<'_> {
+    /// Returns the solver's input in SMT-LIB. The script is unsatisfiable if and only if the
+    /// obligation holds. For a `reachable` query, it is satisfiable if a run with at most three
+    /// elements of each sort reaches the target.
+    #[must_use]
+    pub fn script(&self) -> String {
+        let instance = matches!(self.question, Question::Run(..)).then(|| self.protocol.up_to(3));
+        Encoder::script(self.protocol, self.question, instance.as_ref())
     }
 }

@@ -196,7 +196,8 @@ pub fn salvage(
 mod tests {
     use super::*;
     use crate::storage::JournaledView;
-    use ringleader_protocols::dynamo::{Blob, Dot, Key, Object, Place, Storage, Write};
+    use ringleader_core::causality::Dot;
+    use ringleader_protocols::dynamo::{Blob, Key, Object, Place, Storage, Write};
     use ringleader_protocols::host::NodeId;
     use ringleader_storage::store::{Store, StoreOptions};
     use std::fs;

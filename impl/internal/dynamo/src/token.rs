@@ -36,7 +36,8 @@ pub fn decode(key: &Key, text: &[u8]) -> Option<(Context, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringleader_protocols::dynamo::{Blob, Dot, Object};
+    use ringleader_core::causality::Dot;
+    use ringleader_protocols::dynamo::{Blob, Object};
 
     #[test]
     fn a_token_is_valid_only_unchanged_and_for_its_key() {

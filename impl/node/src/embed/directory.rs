@@ -6,7 +6,7 @@
 use super::error::Error;
 use ring::digest::{SHA256, digest};
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_protocols::host::data_loss::Runs;
+use ringleader_protocols::history::Runs;
 use ringleader_replica::embed::backup::Backup;
 use ringleader_replica::embed::{DiskStateMachine, GROUP, Origin};
 use ringleader_storage::disk::{DirectoryDisk, Disk};

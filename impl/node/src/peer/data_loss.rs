@@ -5,8 +5,9 @@
 
 use crate::input::Arrived;
 use bytes::Bytes;
+use ringleader_protocols::history::Runs;
 use ringleader_protocols::host::NodeId;
-use ringleader_protocols::host::data_loss::{DataLossDetector, Greeting, Runs};
+use ringleader_protocols::host::data_loss::{DataLossDetector, Greeting};
 use ringleader_storage::store::Store;
 use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;

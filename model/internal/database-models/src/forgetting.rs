@@ -3,8 +3,9 @@
 //! A record stands for a vote, a log entry or a dot.
 
 use ringleader_engine::Spec;
+use ringleader_protocols::history::Runs;
 use ringleader_protocols::host::NodeId;
-use ringleader_protocols::host::data_loss::{DataLossDetector, Runs};
+use ringleader_protocols::host::data_loss::DataLossDetector;
 use stateright::{Model, Property};
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! The cluster's time of day, which is protected against wrong machine clocks. This module is not
-//! part of the stable interface.
+//! The cluster's time of day, which is protected against wrong machine clocks.
 //!
 //! All machines' clocks may be set wrongly at once. So a [`Clock`] advances the time with a
 //! monotonic clock, and compares the result with the machines' clocks.

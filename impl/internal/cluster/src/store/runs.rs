@@ -2,7 +2,7 @@
 //! tell the node's directory from an old copy.
 
 use super::{Directory, REPAIR_ADVICE, write_durably};
-use ringleader_protocols::host::data_loss::Runs;
+use ringleader_protocols::history::Runs;
 use ringleader_system::exit::Failure;
 use ringleader_system::{Random, files};
 use std::io::{self, ErrorKind};

@@ -2,9 +2,10 @@
 //! walks.
 
 use super::scenario::{Call, Kind, Scenario, call, setting};
+use ringleader_core::causality::Dot;
 use ringleader_engine::search::random::Random;
 use ringleader_protocols::dynamo::{
-    Conflicts, Dot, Input, Message, Object, Output, Quorums, Record, Table, Timer,
+    Conflicts, Input, Message, Object, Output, Quorums, Record, Table, Timer,
 };
 
 /// The maximum number of calls that a world can track. `TIMERS_MAX` is the same limit for timers.

@@ -51,6 +51,7 @@ mod balance;
 mod census;
 mod copies;
 mod disks;
+mod era;
 mod fork;
 mod invariant;
 mod membership;

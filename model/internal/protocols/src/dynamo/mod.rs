@@ -4,7 +4,7 @@
 //!
 //! 1. Any node accepts the [`Request`] and becomes its coordinator. The [`Layout`] names the key's
 //!    N owners.
-//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new [`Dot`]. The
+//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new `Dot`. The
 //!    coordinator adds the value under that dot, and drops the siblings that the client's
 //!    [`Context`] covers.
 //! 3. The coordinator sends [`Message::Store`] to the owners. Each owner merges the object into its
@@ -67,7 +67,6 @@ pub use message::{Action, Envelope, Failure, Input, Message, Output, Request, Su
 pub use object::{Context, Object, Stamp};
 pub use peer::{Config, Peer};
 pub use ring::{Member, Ring, SLOTS};
-pub use ringleader_core::causality::{Actor, Clock, Dot};
 pub use storage::{
     Area, Counters, Durable, Key, MemoryStorage, Pending, Place, Record, Storage, Write,
 };

@@ -6,6 +6,7 @@ use crate::keyspace::{range::Token, ring::TokenRing};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
+use ringleader_core::causality::{Clock, Dot};
 
 fn dots() -> impl Iterator<Item = Dot> {
     (0..3).flat_map(|actor| (1..=3).map(move |counter| Dot::new(actor, 1, counter)))

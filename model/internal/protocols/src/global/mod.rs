@@ -1,5 +1,4 @@
 //! Global tables: one table with a replica in each of several regions, all of which accept writes.
-//! This module is not part of the stable interface.
 //!
 //! Each write gets a [`Stamp`], which is stored beside its item and is kept after a delete. The
 //! write is also appended to the log in its group's [`Outbox`], from which the group's leader sends

@@ -1,5 +1,4 @@
-//! The identity of a history, which makes positions in it comparable. This module is not part of
-//! the stable interface.
+//! The identity of a history, which makes positions in it comparable.
 //!
 //! A position, such as a log index, a revision or a sequence number, is meaningful only within one
 //! history. Restoring an old disk or running a recovery starts another history, which reuses the
@@ -28,16 +27,9 @@ pub use discard::{Ground, may_discard};
 pub use generation::{Creations, Generation};
 pub use runs::{Mark, Runs};
 
-use crate::control::{Counters, Record, State, Update, Value};
-use alloc::vec::Vec;
-
 /// The number of low bits of a position that count within an era. The remaining high bits hold the
 /// era.
 const POSITION_BITS: u32 = 40;
-
-/// The minimum number of node ids that a new era skips, because the lost history may have assigned
-/// ids that this history does not know.
-const UNKNOWN_NODES_MAX: u64 = 32;
 
 /// The number of an era: a period of a cluster's history in which no rollback is known to have
 /// happened.
@@ -70,24 +62,6 @@ impl Era {
     #[must_use]
     pub const fn group_floor(self) -> u64 {
         self.0.saturating_mul(1_000_000)
-    }
-
-    /// Returns the update that moves the control plane's state into this era. The update gives
-    /// every value a new version, so that no value can be mistaken for one from the lost history.
-    #[must_use]
-    pub fn begin(self, state: &State) -> Update {
-        let Counters { revision: expected, next_node, next_group } = state.counters;
-        let revision = self.floor().max(expected) + 1;
-        let counters = Counters {
-            revision,
-            next_node: (next_node + UNKNOWN_NODES_MAX).next_multiple_of(100),
-            next_group: next_group.max(self.group_floor()),
-        };
-        let mut records = Vec::from([Record::Counters(counters)]);
-        records.extend(state.values.iter().map(|(key, value)| {
-            Record::Value(key.clone(), Value { version: revision, bytes: value.bytes.clone() })
-        }));
-        Update { expected, records }
     }
 }
 

@@ -22,7 +22,7 @@
 use super::NodeId;
 use alloc::collections::{BTreeMap, BTreeSet};
 
-pub use crate::history::{Mark, Runs};
+use crate::history::{Mark, Runs};
 
 /// The first message on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,6 +1,5 @@
 //! Recovery from the permanent loss of a majority. A recovery gives up Raft's guarantee that
-//! committed entries survive, so only an operator can start one. This module is not part of the
-//! stable interface.
+//! committed entries survive, so only an operator can start one.
 //!
 //! [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
 //! on the owner of each token, and [`Rebuild`] makes the control plane's state agree with the groups.

@@ -1,4 +1,4 @@
-//! The decisions of a request router. This module is not part of the stable interface.
+//! The decisions of a request router.
 //!
 //! A router sends a request to the group that its [`Maps`] name. That is the table's home group
 //! until a redirect names a partition. [`Attempts`] decide what to do when that group does not

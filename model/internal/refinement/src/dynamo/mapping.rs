@@ -20,9 +20,10 @@
 
 use super::objects::{Dots, EMPTY, Instance, NODES, REQUESTS, hidden, known};
 use anyhow::{Context, Result, ensure};
+use ringleader_core::causality::Dot;
 use ringleader_database_models::dynamo::Event;
 use ringleader_proof::State;
-use ringleader_protocols::dynamo::{Action, Dot, Input, Message, Object, Output, Request, Success};
+use ringleader_protocols::dynamo::{Action, Input, Message, Object, Output, Request, Success};
 use std::collections::BTreeSet;
 
 const CAUSAL_READ: &str = "a read of siblings follows an acknowledged write";

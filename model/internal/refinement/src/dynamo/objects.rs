@@ -11,9 +11,10 @@
 
 use super::{ABD, SIBLINGS};
 use anyhow::{Result, ensure};
+use ringleader_core::causality::Dot;
 use ringleader_database_models::dynamo::Scenario;
 use ringleader_proof::{Protocol, Structure};
-use ringleader_protocols::dynamo::{Conflicts, Dot, Object, Quorums, Table};
+use ringleader_protocols::dynamo::{Conflicts, Object, Quorums, Table};
 
 /// The maximum number of requests in a scenario.
 pub(super) const REQUESTS: usize = 8;

@@ -12,7 +12,7 @@ pub mod ladder;
 mod logs;
 pub mod timed;
 
-pub use crate::protocols::Entry;
+use crate::protocols::Entry;
 
 use crate::protocols::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
