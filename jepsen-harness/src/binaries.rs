@@ -21,7 +21,7 @@ pub struct Program {
 /// The database server.
 pub const SERVER: Program = Program { package: "ringleader", name: "ringleader" };
 /// The model checker.
-pub const MODEL: Program = Program { package: "ringleader-catalog", name: "model" };
+pub(crate) const MODEL: Program = Program { package: "ringleader-catalog", name: "model" };
 
 /// Returns the path of each of these programs, in the same order.
 ///
@@ -47,7 +47,7 @@ pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
 /// Returns a command that builds these programs with the same profile and features as this program.
 /// Returns `None` unless cargo started this program from Ringleader's workspace.
 #[must_use]
-pub fn build_in_checkout(programs: &[Program]) -> Option<Command> {
+pub(crate) fn build_in_checkout(programs: &[Program]) -> Option<Command> {
     let mut command = cargo_build().filter(|_| is_run_from_checkout())?;
     let this = env::current_exe().unwrap_or_default();
     // With `--workspace`, every program gets the same features, so no dependency is compiled again.
@@ -73,7 +73,7 @@ fn is_run_from_checkout() -> bool {
 /// Returns the command that the user types to start a program: its cargo alias in a checkout, and
 /// otherwise its name.
 #[must_use]
-pub fn invocation(name: &str) -> String {
+pub(crate) fn invocation(name: &str) -> String {
     if is_run_from_checkout() { format!("cargo {name}") } else { name.to_owned() }
 }
 
@@ -153,7 +153,7 @@ fn neighbour(name: &str) -> Result<PathBuf> {
 /// such as `target/debug/verify`, that is `target/<name>`. Otherwise it is `<name>` in the current
 /// directory.
 #[must_use]
-pub fn results_directory(name: &str) -> PathBuf {
+pub(crate) fn results_directory(name: &str) -> PathBuf {
     let profile = env::current_exe().ok().and_then(|this| this.parent().map(Path::to_owned));
     match profile {
         Some(profile) if ["debug", "release", "dist"].iter().any(|it| profile.ends_with(it)) => {

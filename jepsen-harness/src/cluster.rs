@@ -2,7 +2,7 @@
 
 mod etcd;
 mod namespaces;
-pub mod node;
+pub(crate) mod node;
 pub(crate) mod ports;
 pub(crate) mod view;
 
@@ -22,7 +22,7 @@ use namespaces::Namespaces;
 use node::Node;
 
 /// How many nodes a cluster has: one replication group of three.
-pub const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 
 /// The number of nodes in a cluster with partitions. The first [`NODES`] of them are the initial
 /// members of the home groups.
@@ -36,11 +36,11 @@ const ROUTERS: usize = 2;
 
 /// The maximum time for a leader to appear after all faults are healed. An election takes a few
 /// timeouts of 300 ms, and the rest is a margin for a loaded machine.
-pub const RECOVERY_MAX: Duration = Duration::from_secs(15);
+pub(crate) const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
 /// The error for a server program that fails to start as a node.
 #[derive(Debug)]
-pub struct NotANode(PathBuf);
+pub(crate) struct NotANode(PathBuf);
 
 impl fmt::Display for NotANode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -226,7 +226,7 @@ impl Cluster {
     /// # Errors
     ///
     /// If no port is available for the client links.
-    pub async fn attach(endpoints: &[SocketAddr], access: Access) -> Result<Self> {
+    pub(crate) async fn attach(endpoints: &[SocketAddr], access: Access) -> Result<Self> {
         let links = Links::open(&[]).await?;
         let client_links = client_links(access, endpoints).await?;
         let (nodes, dialers, foreign) = (Vec::new(), Arc::default(), endpoints.to_vec());
@@ -247,7 +247,7 @@ impl Cluster {
     /// # Errors
     ///
     /// If a node does not become ready.
-    pub async fn start_stopped(&mut self) -> Result<()> {
+    pub(crate) async fn start_stopped(&mut self) -> Result<()> {
         for (node, dialer) in self.nodes.iter_mut().zip(self.dialers.iter()) {
             if !node.runs() {
                 dialer.store(node.spawn()?, Ordering::Relaxed);
@@ -321,7 +321,7 @@ impl Cluster {
 
     /// Returns the number of nodes.
     #[must_use]
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.nodes.len() + self.foreign.len()
     }
 
@@ -330,7 +330,7 @@ impl Cluster {
     /// # Panics
     ///
     /// If there is no such node.
-    pub fn node(&mut self, id: usize) -> &mut Node {
+    pub(crate) fn node(&mut self, id: usize) -> &mut Node {
         &mut self.nodes[id]
     }
 
@@ -342,7 +342,7 @@ impl Cluster {
 
     /// Returns the links between the clients and the nodes, if clients connect through links.
     #[must_use]
-    pub fn client_links(&self) -> Option<&Links> {
+    pub(crate) fn client_links(&self) -> Option<&Links> {
         self.client_links.as_ref()
     }
 
@@ -351,7 +351,7 @@ impl Cluster {
     /// # Errors
     ///
     /// If the nodes do not run in network namespaces.
-    pub fn plug(&self, node: usize, is_in: bool) -> Result<()> {
+    pub(crate) fn plug(&self, node: usize, is_in: bool) -> Result<()> {
         self.namespaces
             .as_ref()
             .context("the nodes are not in network namespaces")?
@@ -365,7 +365,7 @@ impl Cluster {
     }
 
     /// Returns each node's status, or `None` for a node that does not answer.
-    pub async fn statuses(&self) -> Vec<Option<Status>> {
+    pub(crate) async fn statuses(&self) -> Vec<Option<Status>> {
         let mut statuses = Vec::new();
         for node in &self.nodes {
             statuses.push(node.status().await);
@@ -378,7 +378,7 @@ impl Cluster {
     /// # Errors
     ///
     /// If no such leader appears within `time_limit`.
-    pub async fn leader(&self, time_limit: Duration) -> Result<usize> {
+    pub(crate) async fn leader(&self, time_limit: Duration) -> Result<usize> {
         self.agreed(time_limit, NODES / 2 + 1).await
     }
 
@@ -414,7 +414,7 @@ impl Cluster {
     }
 
     /// Describes each node that has exited on its own, with its exit status.
-    pub fn unexpected_exits(&mut self) -> Vec<String> {
+    pub(crate) fn unexpected_exits(&mut self) -> Vec<String> {
         self.nodes.iter_mut().chain(&mut self.routers).filter_map(Node::deserted).collect()
     }
 
@@ -426,7 +426,7 @@ impl Cluster {
 
     /// Returns the paths of the nodes' log files.
     #[must_use]
-    pub fn logs(&self) -> Vec<PathBuf> {
+    pub(crate) fn logs(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(|node| node.log().to_owned()).collect()
     }
 

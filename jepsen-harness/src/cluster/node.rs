@@ -38,7 +38,7 @@ const STATUS_MAX: Duration = Duration::from_millis(300);
 const STATUS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One node as a process.
-pub struct Node {
+pub(crate) struct Node {
     id: usize,
     make: Make,
     server: PathBuf,
@@ -173,19 +173,19 @@ impl Node {
 
     /// Returns the address to which the node's clients connect.
     #[must_use]
-    pub fn api(&self) -> SocketAddr {
+    pub(crate) fn api(&self) -> SocketAddr {
         self.api
     }
 
     /// Returns the path of the node's log file.
     #[must_use]
-    pub fn log(&self) -> &Path {
+    pub(crate) fn log(&self) -> &Path {
         &self.log
     }
 
     /// Returns the node's data directory, which holds its Raft log and its tree.
     #[must_use]
-    pub fn data(&self) -> &Path {
+    pub(crate) fn data(&self) -> &Path {
         &self.data
     }
 
@@ -196,7 +196,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node was not started with fault injection, or the file cannot be written.
-    pub fn give_order(&mut self, key: &'static str, value: String) -> Result<u64> {
+    pub(crate) fn give_order(&mut self, key: &'static str, value: String) -> Result<u64> {
         self.change_orders(|given| drop(given.insert(key, value)))
     }
 
@@ -205,7 +205,7 @@ impl Node {
     /// # Errors
     ///
     /// The same errors as [`Self::give_order`].
-    pub fn take_back_order(&mut self, key: &'static str) -> Result<u64> {
+    pub(crate) fn take_back_order(&mut self, key: &'static str) -> Result<u64> {
         self.change_orders(|given| drop(given.remove(key)))
     }
 
@@ -227,12 +227,12 @@ impl Node {
 
     /// Returns whether the node's process has been started and has not been killed since.
     #[must_use]
-    pub fn runs(&self) -> bool {
+    pub(crate) fn runs(&self) -> bool {
         self.process.is_some()
     }
 
     /// Returns the node's status, if it answers within `STATUS_MAX`.
-    pub async fn status(&self) -> Option<Status> {
+    pub(crate) async fn status(&self) -> Option<Status> {
         match self.make {
             Make::Ringleader => status_of(self.api, STATUS_MAX).await,
             Make::Etcd => etcd::status(self.api, STATUS_MAX).await,
@@ -314,7 +314,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node is not running.
-    pub fn kill(&mut self) -> Result<()> {
+    pub(crate) fn kill(&mut self) -> Result<()> {
         self.signal(Signal::KILL)
     }
 
@@ -323,7 +323,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node was not running, or had already exited for another reason.
-    pub async fn killed(&mut self) -> Result<()> {
+    pub(crate) async fn killed(&mut self) -> Result<()> {
         let status = self.wait().await?;
         self.process = None;
         if status.signal() != Some(Signal::KILL.as_raw()) {
@@ -338,7 +338,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node was not running, exited in another way, or logged no reason.
-    pub async fn storage_failed(&mut self, time_limit: Duration) -> Result<Option<String>> {
+    pub(crate) async fn storage_failed(&mut self, time_limit: Duration) -> Result<Option<String>> {
         let Ok(status) = timeout(time_limit, self.wait()).await else { return Ok(None) };
         let status = status?;
         self.process = None;
@@ -358,7 +358,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node fails to start for any other reason.
-    pub async fn start_or_refuse(&mut self) -> Result<Option<String>> {
+    pub(crate) async fn start_or_refuse(&mut self) -> Result<Option<String>> {
         self.spawn()?;
         let Err(error) = self.ready().await else { return Ok(None) };
         self.storage_failed(STOP_MAX).await?.map(Some).ok_or(error)
@@ -369,7 +369,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node is not running.
-    pub fn pause(&mut self) -> Result<()> {
+    pub(crate) fn pause(&mut self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
@@ -378,7 +378,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node is not running.
-    pub fn resume(&mut self) -> Result<()> {
+    pub(crate) fn resume(&mut self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
@@ -387,7 +387,7 @@ impl Node {
     /// # Errors
     ///
     /// If the node is not running, does not stop in time, or exits with a code other than 0.
-    pub async fn stop(&mut self) -> Result<()> {
+    pub(crate) async fn stop(&mut self) -> Result<()> {
         if self.process.is_none() {
             bail!("node {} does not run", self.id);
         }
