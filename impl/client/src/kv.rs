@@ -246,12 +246,12 @@ impl KvClient {
             let Ok(context) = HeaderValue::from_str(context) else { return invalid("the context") };
             request.headers_mut().insert("x-ringleader-context", context);
         }
-        let (mut head, content) = request.into_parts();
+        let (mut head, payload) = request.into_parts();
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         if self.signer.as_ref().is_some_and(|it| it.sign(&mut head, body, now).is_err()) {
             return invalid("the credentials");
         }
-        let answer = match self.client.exchange(hyper::Request::from_parts(head, content)).await {
+        let answer = match self.client.exchange(hyper::Request::from_parts(head, payload)).await {
             Ok(answer) => answer,
             Err(NoAnswer::NotSent(reason)) => return Outcome::Refused(reason),
             Err(NoAnswer::Lost(reason)) => return Outcome::Unknown(reason),

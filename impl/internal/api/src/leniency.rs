@@ -1,5 +1,5 @@
 //! The cases in which `DynamoDB` Local behaves differently from the service, for a process that
-//! stands in for it. This module is not part of the stable interface.
+//! stands in for it.
 
 use crate::ApiError;
 use ringleader_item::{TableDetails, TableStatus};

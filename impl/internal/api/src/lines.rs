@@ -1,4 +1,4 @@
-//! Items in the files of exports and imports. This module is not part of the stable interface.
+//! Items in the files of exports and imports.
 
 use crate::ApiError;
 use crate::fields::Fields;

@@ -1,5 +1,4 @@
-//! `ReplicaUpdates`, and the replicas in a table's description. This module is not part of the
-//! stable interface.
+//! `ReplicaUpdates`, and the replicas in a table's description.
 
 use crate::ApiError;
 use crate::fields::Fields;

@@ -1,4 +1,4 @@
-//! Resource policies and `SSESpecification`. This module is not part of the stable interface.
+//! Resource policies and `SSESpecification`.
 
 use crate::ApiError;
 use crate::fields::Fields;

@@ -17,8 +17,6 @@
 //! | `audit` | verifying and copying |
 //! | `snapshot` | the items of a table at one time |
 //! | `export`, `import` | AWS's files |
-//!
-//! This crate is a layer of the server, and has no stable interface.
 
 #![forbid(unsafe_code)]
 #![allow(

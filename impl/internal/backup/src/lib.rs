@@ -22,7 +22,7 @@
 //! | `losses` | detecting backups whose files are lost |
 //! | `relisting` | re-adding the backups that a rollback has removed from the backup catalog |
 //! | `misdating` | ending a series whose timestamps come from a wrong clock |
-//! | `job`, `turns`, `load` | running a job; which jobs run at once; filling a new table |
+//! | `job`, `turns`, `new_table` | running a job; which jobs run at once; filling a new table |
 //! | `api` | AWS's operations |
 //! | `kv` | backups and restores of `/kv` tables, which need no coordinator |
 //! | `keys` | using the archive while the nodes have different master keys |
@@ -52,9 +52,9 @@ mod groups;
 mod job;
 mod keys;
 mod kv;
-mod load;
 mod losses;
 mod misdating;
+mod new_table;
 mod records;
 mod refusal;
 mod relisting;

@@ -119,10 +119,8 @@ impl Config {
             Failure::Configuration(format!("configuration {source}: {error}"))
         };
         // Read the file here, because figment would treat a missing file as an empty one.
-        let text = path
-            .map(|it| ringleader_system::read_text(it))
-            .transpose()
-            .map_err(|error| unusable(&error))?;
+        let text =
+            path.map(ringleader_system::read_text).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
         let bootstrap = flags.bootstrap;
         // Convert the flags to TOML. Flags that were not given are left out, and a path that is not

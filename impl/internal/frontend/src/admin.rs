@@ -60,7 +60,7 @@ impl Server {
                 status::of(&self.service, self.has_credentials()),
             ),
             (&Method::GET, "/readyz") if self.settings.lacks_credentials() => {
-                line((StatusCode::SERVICE_UNAVAILABLE, super::access::NO_CREDENTIALS))
+                line((StatusCode::SERVICE_UNAVAILABLE, super::signing::NO_CREDENTIALS))
             }
             (&Method::GET, "/readyz") if self.is_evacuated_for(request.uri.query()) => {
                 line((StatusCode::SERVICE_UNAVAILABLE, "this region is evacuated"))

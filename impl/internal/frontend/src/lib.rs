@@ -19,7 +19,6 @@
     reason = "only the other crates of the server call this crate"
 )]
 
-mod access;
 mod admin;
 mod answers;
 mod calls;
@@ -39,6 +38,7 @@ mod response;
 mod route;
 mod session;
 mod shutdown;
+mod signing;
 mod state;
 mod statements;
 mod threads;

@@ -7,12 +7,12 @@
 
 mod refusal;
 
-use super::access::SignIn;
 use super::connections::Unsent;
 use super::output::{Content, Output};
 use super::regions::Address;
 use super::route::Begun;
 use super::shutdown::Stopping;
+use super::signing::SignIn;
 use super::state::{Client, Context, NO_OPERATION, Server, Target};
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;

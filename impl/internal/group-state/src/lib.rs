@@ -27,8 +27,8 @@ pub mod codec;
 pub mod control;
 mod control_entry;
 mod entry;
+pub mod recovery;
 mod replicated;
-pub mod restore;
 pub mod routed;
 mod schedule;
 

@@ -1,7 +1,7 @@
 //! Implements the [`ReplicatedState`] trait for the tables.
 
 use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error, unsupported};
-use crate::{WorkSchedule, cluster, codec, control_entry, restore};
+use crate::{WorkSchedule, cluster, codec, control_entry, recovery};
 use ringleader_core::group::Membership;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
@@ -81,8 +81,8 @@ impl<E: Engine> TableState<E> {
             cluster::apply(&mut self.tables, index, content)?;
             return Ok(CommandAnswer::Applied(v1::AnswerV1::Done));
         }
-        if let [restore::TAG, content @ ..] = entry.as_bytes() {
-            restore::apply(&mut self.tables, index, content)?;
+        if let [recovery::TAG, content @ ..] = entry.as_bytes() {
+            recovery::apply(&mut self.tables, index, content)?;
             self.note_due_work();
             return Ok(CommandAnswer::Applied(v1::AnswerV1::Done));
         }

@@ -18,7 +18,7 @@ use crate::clock::unix_ms;
 use crate::control::messages::encode;
 use ringleader_core::ids::Term;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_group_state::{cluster, control, restore};
+use ringleader_group_state::{cluster, control, recovery};
 use ringleader_protocols::control::{Extent, NodeState, State, child_peer_list};
 use ringleader_protocols::history::Era;
 use ringleader_protocols::host::{GroupId, InitialConfig, NodeId};
@@ -28,7 +28,7 @@ use ringleader_protocols::recovery::{Fate, Force, PartId, Rebuild, Step, Verdict
 use ringleader_replica::ReplicatedState as _;
 use ringleader_system::task::concurrently;
 use ringleader_table::partition::{Operation, SchemaChange};
-use ringleader_table::restore::{Part, Restore};
+use ringleader_table::recovery::{Part, Restore};
 use ringleader_wire::Command;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -394,7 +394,7 @@ impl Coordinator<'_> {
             Step::SkipSequences => Restore::SkipSequences(self.attempt.recovery.floor()),
             Step::RecordCreations => Restore::RecordCreations,
         };
-        write(restore::entry(&change, unix_ms()).map_err(|it| it.to_string()))
+        write(recovery::entry(&change, unix_ms()).map_err(|it| it.to_string()))
     }
 
     /// Returns the initial configuration of a child group. If the child already exists, the

@@ -8,7 +8,7 @@ use ringleader_protocols::control::{Overview, Record};
 use ringleader_protocols::history::Creations;
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_protocols::recovery::{Force, Recovery, Survivor};
-use ringleader_table::restore::Part;
+use ringleader_table::recovery::Part;
 use ringleader_wire::Command;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -10,7 +10,7 @@ use super::read::{Consistency, Unread};
 use super::{Retries, Router};
 use crate::clock::unix_ms;
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_group_state::restore;
+use ringleader_group_state::recovery;
 use ringleader_item::{IndexName, Refusal, Rejection, TableId, TableName};
 use ringleader_node::Outcome;
 use ringleader_protocols::host::GroupId;
@@ -19,8 +19,8 @@ use ringleader_system::paced_timeout;
 use ringleader_system::task::concurrently;
 use ringleader_table::changes;
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
+use ringleader_table::recovery::Restore;
 use ringleader_table::request::{Found, Read, TableAnswer};
-use ringleader_table::restore::Restore;
 use std::time::Duration;
 
 /// The maximum number of partitions that a walk asks concurrently.
@@ -253,7 +253,7 @@ impl Router {
         (name, id): (&TableName, TableId),
         version: u64,
     ) -> Result<(), ApiError> {
-        let entry = restore::entry(&Restore::RaiseSchema(id, version), unix_ms());
+        let entry = recovery::entry(&Restore::RaiseSchema(id, version), unix_ms());
         let entry = entry.expect("an id and a number fit in an entry");
         match self.link(self.home(name)).write(entry).await {
             Outcome::Done(_) => Ok(()),

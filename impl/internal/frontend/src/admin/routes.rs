@@ -4,9 +4,9 @@
 use super::ACCESS;
 use super::backups;
 use super::query::Query;
-use crate::access::NOT_REACHED;
 use crate::connections::Activity;
 use crate::response::{HttpResponse, error_code, plain};
+use crate::signing::NOT_REACHED;
 use crate::state::{Ends, Server};
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;

@@ -164,9 +164,9 @@ fn signature(secret: &str, method: hyper::Method, path: &str) -> String {
     let [access_key, secret_key, region] = ["A", secret, "local"].map(str::to_owned);
     let signer = ringleader_sigv4::Signer { access_key, secret_key, session_token: None, region };
     signer.sign(&mut parts, b"", ringleader_cluster::clock::unix_ms() / 1_000).unwrap();
-    let [date, signed] =
+    let [date, header] =
         ["x-amz-date", "authorization"].map(|it| parts.headers[it].to_str().unwrap());
-    format!("x-amz-date: {date}\r\nauthorization: {signed}\r\n")
+    format!("x-amz-date: {date}\r\nauthorization: {header}\r\n")
 }
 
 #[test]

@@ -5,8 +5,6 @@
 //! | `journal` | sealing, reading and releasing a journal |
 //! | `items` | copying a table's items, and loading those of a new one |
 //! | `documents` | what the coordinator stores |
-//!
-//! This module is not part of the stable interface.
 
 mod documents;
 mod items;

@@ -6,8 +6,6 @@
 //! | `sides` | items and index entries, by which indexes and regions are compared |
 //! | `mend` | repairing an index by feeding items to it again |
 //! | `retimestamp` | correcting timestamps that came from a wrong clock |
-//!
-//! This module is not part of the stable interface.
 
 mod mend;
 mod records;

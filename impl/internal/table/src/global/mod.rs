@@ -5,8 +5,6 @@
 //! | `members` | adding and removing replicas, in the home group |
 //! | `settings` | the settings that all replicas follow |
 //! | `records` | reading records for another region, applying its records, and deleting what all have |
-//!
-//! This module is not part of the stable interface.
 
 mod members;
 mod records;

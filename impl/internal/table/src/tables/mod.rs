@@ -2,10 +2,10 @@
 
 mod changes;
 mod execute;
-mod load;
 mod lookup;
+mod metadata;
 mod records;
-pub mod restore;
+pub mod recovery;
 
 pub use crate::state::costs::Costs;
 pub use crate::state::engine::Records;

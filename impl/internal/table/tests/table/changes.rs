@@ -202,7 +202,7 @@ fn a_schema_version_that_is_raised_after_the_deletion_of_its_table_is_confirmed(
         groups.apply(HOME, Command::DeleteTable(shop::name("orders")));
         groups.settle();
         let index = groups.all[HOME].applied().next();
-        let raise = ringleader_table::restore::Restore::RaiseSchema(TABLE, 1 << 40);
+        let raise = ringleader_table::recovery::Restore::RaiseSchema(TABLE, 1 << 40);
         groups.all[HOME].restore(index, raise, groups.now_unix_ms).unwrap();
         let unconfirmed = |groups: &Groups| match groups.all[HOME]
             .read_v3(&partition::Read::Unconfirmed(None).into())

@@ -1,12 +1,12 @@
 //! The log entry for a [`Restore`], which is written during a recovery and at the start of a new
-//! era. This module is not part of the stable interface.
+//! era.
 
 use crate::entry::{decoded, state_error};
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::StateError;
 use ringleader_storage::engine::Engine;
 use ringleader_table::Tables;
-use ringleader_table::restore::Restore;
+use ringleader_table::recovery::Restore;
 use ringleader_wire::Command;
 use ringleader_wire::codec::{self, EncodeError};
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;

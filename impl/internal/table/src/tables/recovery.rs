@@ -1,6 +1,5 @@
 //! The log entries that a recovery uses to make groups consistent again, after some groups have
-//! lost their latest entries or all of them. Each entry is safe to repeat. None of this is part of
-//! the stable interface.
+//! lost their latest entries or all of them. Each entry is safe to repeat.
 
 use crate::request::partition::{PartitionInfo, Placement, Schema, Source};
 use crate::state::counts::{Change as CountChange, Counted};
