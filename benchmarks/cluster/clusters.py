@@ -190,35 +190,35 @@ class Cluster(ABC):
 
 
 class Ringleader(Cluster):
-    """`settings` are lines of the configuration. With `has_spare` it lists a fourth node."""
+    """`settings` are lines of the configuration."""
 
     protocol = "native"
 
-    def __init__(
-        self,
-        name: str,
-        tools: Tools,
-        server: Path,
-        settings: Sequence[str] = (),
-        has_spare: bool = False,
-    ) -> None:
+    def __init__(self, name: str, tools: Tools, server: Path, settings: Sequence[str] = ()) -> None:
         super().__init__(name, tools)
         self.server, self.settings = server, settings
-        self.listed = FOUNDERS + has_spare
 
     def start_node(self, node: int) -> None:
-        is_listed = node < self.listed
-        if is_listed:
-            lines = [f"id = {node}", f"members = {list(range(FOUNDERS))}", *self.settings]
-            lines.append(launch.replicas(self.peers[: self.listed]))
-        else:
-            lines = [f"join = {json.dumps(self.peers[:FOUNDERS])}", *self.settings]
+        """The first three nodes of a new cluster join before the others, and so hold the home groups."""
         config, log = self.directory / f"{node}.toml", self.log_of(len(self.processes))
+        lines = [f"join = {json.dumps(self.peers[0])}", *self.settings]
         launch.configure(config, f"data-{node}", self.clients[node], self.peers[node], "\n".join(lines))
-        flags = ["--bootstrap"] if is_listed and not (self.directory / f"data-{node}").exists() else []
+        is_new = not (self.directory / f"data-{node}").exists()
         environment = os.environ | {"RINGLEADER_LOG": "info,lsm_tree=warn,ringleader_node::driver::membership=debug"}
         log.unlink(missing_ok=True)
-        self.processes.append(launch.serve(self.server, config, log, *flags, environment=environment))
+        self.processes.append(launch.serve(self.server, config, log, environment=environment))
+        if is_new and node == 0:
+            launch.init(self.server, config)
+        elif is_new and node == FOUNDERS - 1:
+            self.await_copies(FOUNDERS, 60)
+
+    def await_copies(self, copies: int, patience: float) -> None:
+        def has_them() -> bool | None:
+            groups = json.loads(fetch(self.clients[0], "/ringleader/health"))["groups"]
+            members = json.loads(fetch(self.clients[0], "/ringleader/status"))["members"]
+            return (len(members) == copies and groups["total"] > 1 and not groups["short_of_copies"]) or None
+
+        self.wait_for(f"{copies} copies", has_them, patience)
 
     def leads(self, address: str) -> bool:
         return bool(
@@ -272,18 +272,9 @@ class Ringleader(Cluster):
 
     def add_replica(self, patience: float) -> None:
         self.start_node(FOUNDERS)
-        endpoints = [f"--endpoint=http://{it}" for it in self.clients[:FOUNDERS]]
-        command = [str(self.server), "members", "--add", str(FOUNDERS), *endpoints]
-
-        def is_added() -> bool | None:
-            status = json.loads(fetch(self.leader(), "/ringleader/status"))
-            if FOUNDERS in status["members"]:
-                return True
-            if "learner" not in status:
-                subprocess.run(command, capture_output=True, check=False)
-            return None
-
-        self.wait_for("the new replica", is_added, patience)
+        command = [str(self.server), "settings", f"--set=copies={FOUNDERS + 1}", f"--endpoint=http://{self.clients[0]}"]
+        subprocess.run(command, capture_output=True, check=True)
+        self.await_copies(FOUNDERS + 1, patience)
 
 
 class Signed(Ringleader):

@@ -73,15 +73,15 @@ class Run:
     def scaled(self, size: int) -> int:
         return max(1, round(size * float(self.arguments.scale)))
 
-    def ours(self, *settings: str, has_spare: bool = False) -> Iterator[Ringleader]:
+    def ours(self, *settings: str) -> Iterator[Ringleader]:
         for engine in self.arguments.engine or [None]:
             name = f"ringleader, {engine}" if engine else "ringleader"
             lines = [*settings, *self.arguments.setting]
             lines += [f'engine = "{engine}"'] if engine else []
-            yield Ringleader(name, self.tools, self.arguments.server, lines, has_spare)
+            yield Ringleader(name, self.tools, self.arguments.server, lines)
 
-    def everybody(self, has_spare: bool = False) -> Iterator[Cluster]:
-        yield from self.ours(has_spare=has_spare)
+    def everybody(self) -> Iterator[Cluster]:
+        yield from self.ours()
         if not self.arguments.no_etcd:
             yield Etcd(self.tools)
 
@@ -266,7 +266,7 @@ def catch_up(run: Run) -> None:
     rate = max(50, run.scaled(STEADY_PUTS_PER_SECOND))
     writes = ["--put", "--keys", keys, *size, "--rate", rate, "--seconds", 5]
     rows = {}
-    for cluster in run.everybody(has_spare=True):
+    for cluster in run.everybody():
 
         def add(cluster: Cluster = cluster) -> float:
             begun = time.monotonic()

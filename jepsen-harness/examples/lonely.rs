@@ -24,22 +24,26 @@ type Items = Arc<Mutex<BTreeMap<String, Value>>>;
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // `--bootstrap` and `--stop-with-stdin` may follow: there is no store to make, and the harness
-    // kills this node.
+    if arguments.first().is_some_and(|it| it == "init") {
+        return Ok(());
+    }
+    // Further flags may follow. They do not matter, because the harness kills this node.
     let [command, flag, file, ..] = arguments.as_slice() else { bail!("serve --config FILE") };
     if command != "serve" || flag != "--config" {
         bail!("serve --config FILE");
     }
     let config: toml::Table = toml::from_str(&std::fs::read_to_string(file)?)?;
-    let id = config["id"].as_integer().context("id is no number")?;
+    let seeds = config["join"].as_array().context("join is no list")?;
+    let id = seeds.iter().position(|it| *it == config["advertise_address"]);
+    let id = u8::try_from(id.context("the node is not among its seeds")?)?;
     let text = |name: &str| config[name].as_str().map(str::to_owned).context("no address");
     let (api, peer) = (text("api_address")?, text("peer_address")?);
     let listener = TcpListener::bind(&api)?;
     let peers = TcpListener::bind(&peer)?;
     thread::spawn(move || hear(&peers));
-    for replica in config["replicas"].as_array().context("replicas is no list")? {
-        let address = replica["address"].as_str().context("no address")?.to_owned();
-        thread::spawn(move || greet(&address));
+    for seed in seeds {
+        let address = seed.as_str().context("no address")?.to_owned();
+        thread::spawn(move || greet(&address, id));
     }
     println!("ringleader node {id} ready: api {api}, peers {peer}");
     let items = Items::default();
@@ -59,10 +63,13 @@ fn hear(peers: &TcpListener) {
 }
 
 /// Says hello to a peer now and then, so that a cut link is noticed by the proxy.
-fn greet(address: &str) {
+fn greet(address: &str, id: u8) {
+    // The proxy reads the frame's type and the sender's id.
+    let mut hello = [0; 24];
+    (hello[3], hello[12]) = (1, id);
     loop {
         if let Ok(mut stream) = TcpStream::connect(address) {
-            while stream.write_all(b"hello").is_ok() {
+            while stream.write_all(&hello).is_ok() {
                 thread::sleep(Duration::from_millis(20));
             }
         }
@@ -71,7 +78,7 @@ fn greet(address: &str) {
 }
 
 /// Answers the requests of one connection.
-fn serve(mut stream: &TcpStream, id: i64, items: &Items) -> Result<()> {
+fn serve(mut stream: &TcpStream, id: u8, items: &Items) -> Result<()> {
     let mut lines = BufReader::new(stream);
     loop {
         let (mut length, mut operation) = (0, String::from("status"));
@@ -86,6 +93,9 @@ fn serve(mut stream: &TcpStream, id: i64, items: &Items) -> Result<()> {
                 }
                 Some((name, value)) if name.eq_ignore_ascii_case("x-amz-target") => {
                     value.rsplit('.').next().unwrap_or_default().clone_into(&mut operation);
+                }
+                _ if line.starts_with("GET /ringleader/health") => {
+                    "health".clone_into(&mut operation)
                 }
                 _ if line.trim().is_empty() => break,
                 _ => {}
@@ -103,7 +113,7 @@ fn serve(mut stream: &TcpStream, id: i64, items: &Items) -> Result<()> {
 }
 
 fn answer(
-    id: i64,
+    id: u8,
     operation: &str,
     body: &Value,
     items: &mut BTreeMap<String, Value>,
@@ -117,6 +127,7 @@ fn answer(
             done(json!({"version": 1, "id": id, "term": 1, "role": role, "leader": 0,
                 "commit": 0, "applied": 0, "last": 0}))
         }
+        "health" => done(json!({"groups": {"total": 2, "short_of_copies": 0}})),
         "GetItem" => match items.get(&key(&body["Key"])) {
             Some(item) => done(json!({"Item": item})),
             None => done(json!({})),

@@ -3,14 +3,19 @@
 import http.client
 import json
 import os
+import select
 import signal
+import socket
+import socketserver
 import ssl
 import subprocess
+import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from launch import configure, new_address, replicas, serve, wait_for
+from launch import configure, init, new_address, serve, wait_for
 
 # The HTTP status and the body, parsed if it is JSON. The status is 0 if there was no answer.
 Answer = tuple[int, Any]
@@ -76,6 +81,9 @@ class Node(Endpoint):
         self.process = None
         return code
 
+    def id(self) -> int:
+        return int(self.call("GET", "/ringleader/status")[1]["id"])
+
     def dynamodb(self, operation: str, **body: Any) -> Answer:
         headers = {"X-Amz-Target": f"DynamoDB_20120810.{operation}", "Content-Type": "application/x-amz-json-1.0"}
         return self.call("POST", "/", json.dumps(body), headers)
@@ -99,6 +107,30 @@ class Node(Endpoint):
         return list(body[field]) if status == 200 else []
 
 
+def relay(address: str, target: str, refused: int) -> None:
+    """Forwards the connections to `address` to a peer address, except those of the node with the id `refused`."""
+
+    def parts(it: str) -> tuple[str, int]:
+        host, port = it.split(":")
+        return host, int(port)
+
+    class Forward(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with suppress(OSError), socket.create_connection(parts(target)) as onward:
+                # The greeting has the sender's id in these bytes.
+                greeting = self.request.recv(24, socket.MSG_WAITALL)
+                if int.from_bytes(greeting[16:], "little") == refused:
+                    return
+                onward.sendall(greeting)
+                other = {self.request: onward, onward: self.request}
+                while received := (ready := select.select(list(other), [], [])[0][0]).recv(1 << 16):
+                    other[ready].sendall(received)
+
+    server = socketserver.ThreadingTCPServer(parts(address), Forward)
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+
+
 class Cluster:
     """Use it with `contextlib.closing`. Logs stay in `node-N/node.log`."""
 
@@ -114,23 +146,36 @@ class Cluster:
     def running(self) -> list[Node]:
         return [node for node in self.nodes if node.process]
 
-    def bootstrap(self, count: int, tls: ssl.SSLContext | None = None) -> None:
-        founders = self.nodes or [self.add() for _ in range(count)]
-        listed = replicas([it.peer for it in founders])
-        for number, node in enumerate(founders):
+    def found(self, count: int, tls: ssl.SSLContext | None = None) -> None:
+        """Starts nodes with the ids 0, 64, 65 and so on, which keep a copy each."""
+        nodes = self.nodes or [self.add() for _ in range(count)]
+        for number, node in enumerate(nodes):
             node.tls = tls
-            node.configure(f"id = {number}\n{self.settings}\n{listed}")
-            node.start("--bootstrap")
-        for node in founders:
+            node.configure(f'join = "{nodes[0].peer}"\ncopies = {count}\n{self.settings}\n')
+            node.start()
+            if number == 0:
+                init(node.binary, node.directory / "node.toml")
+            node.wait_for_200("/livez")
+        for node in nodes:
             node.wait_for_200("/readyz")
-        wait_for("all founders report", lambda: len(founders[0].listed("/ringleader/cluster", "nodes")) == count)
+        wait_for(
+            "all groups have their copies",
+            lambda: nodes[0].call("GET", "/ringleader/health")[1]["groups"],
+            lambda it: it["total"] > 1 and it["short_of_copies"] == 0,
+        )
+
+    def leader_first(self) -> list[Node]:
+        """The nodes, beginning with the leader of the first home group."""
+        leader = self.nodes[0].call("GET", "/ringleader/status")[1]["leader"]
+        return sorted(self.nodes, key=lambda it: it.id() != leader)
 
     def break_link(self, source: Node, target: Node) -> None:
-        """Restarts a founder with an address for another at which nothing listens."""
-        source.stop()
-        settings = source.directory / "node.toml"
-        settings.write_text(settings.read_text().replace(target.peer, new_address()))
-        source.start()
+        """Restarts `target` behind a relay that every node but `source` can pass."""
+        target.stop()
+        target.peer, advertised = new_address(), new_address()
+        relay(advertised, target.peer, source.id())
+        target.start(f"--peer-address={target.peer}", f"--advertise-address={advertised}")
+        target.wait_for_200("/livez")
 
     def join(self) -> Node:
         """Starts an empty node at new addresses, and does not wait for it."""

@@ -25,7 +25,7 @@ def regions(
         shared = f'regions = {json.dumps(urls)}\nreplication_secret_file = "{secret}"\n{settings}'
         for name, cluster in clusters.items():
             cluster.settings = f'region = "{name}"\n' + shared.replace("{region}", name)
-            cluster.bootstrap(nodes)
+            cluster.found(nodes)
         yield clusters
 
 

@@ -75,7 +75,7 @@ def check_dashboard(prometheus, optional):
 @contextmanager
 def three_nodes(directory, settings):
     with closing(Cluster(directory, program(), settings, INJECT)) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         for node in cluster.nodes:
             node.inject(DISK)
         with closing(Prometheus(directory, cluster.nodes)) as prometheus:
@@ -211,7 +211,7 @@ def test_faults_of_one_node_with_tls_and_admission_control(tmp_path):
     issue(days=15)
     settings = 'admission = "uniform"\napi_tls = { certificate = "../node.pem", key = "../node.key" }'
     with closing(Cluster(tmp_path, program(), settings, INJECT)) as cluster:
-        cluster.bootstrap(1, ssl.create_default_context(cafile=tmp_path / "ca.pem"))
+        cluster.found(1, ssl.create_default_context(cafile=tmp_path / "ca.pem"))
         [node] = cluster.nodes
         node.inject(DISK)
         node.create_table("songs")

@@ -133,7 +133,7 @@ def pause(node):
 
 def test_restores_to_random_times_agree_with_transfers_under_faults(tmp_path):
     with closing(Cluster(tmp_path, program(), bank.SPLIT_SETTING, f"--archive={tmp_path / 'archive'}")) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         node = cluster.nodes[0]
         open_bank(node)
         wait_for("the table has 16 partitions", lambda: partitions(node), lambda it: it >= 16)
@@ -256,7 +256,7 @@ def test_an_archive_in_s3_outlives_an_outage_and_all_nodes(tmp_path, s3):
 
     flags = archive_flags(s3)
     with closing(Cluster(tmp_path / "lost", program(), "split_bytes = 65536", *flags, "--buckets=s3://lake")) as lost:
-        lost.bootstrap(3)
+        lost.found(3)
         node = lost.nodes[0]
         open_bank(node)
         call(node, "CreateTable", **BOOKS, LocalSecondaryIndexes=[LOCAL_INDEX])
@@ -283,7 +283,7 @@ def test_an_archive_in_s3_outlives_an_outage_and_all_nodes(tmp_path, s3):
 
     command("verify", *flags)
     with closing(Cluster(tmp_path / "new", program(), 'region = "elsewhere"', *flags)) as new:
-        new.bootstrap(5)
+        new.found(5)
         node = new.nodes[4]
         command("restore", *flags, f"--endpoint=http://{node.address}")
         assert insist(node, "ListTables")["TableNames"] == [bank.TABLE, "books", "imported"]

@@ -11,7 +11,7 @@ from local_nodes import Cluster, program
 
 def test_probes_alone_guide_the_replacement_of_every_node(tmp_path):
     with closing(Cluster(tmp_path, program(), f"heal_after = 5\n{SPLIT_SETTING}")) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         for _ in range(2):
             cluster.join().wait_for_200("/readyz")
         with closing(Load(cluster.running())) as load:
@@ -36,7 +36,7 @@ def test_probes_alone_guide_the_replacement_of_every_node(tmp_path):
 
 def test_the_load_reports_a_stale_value_in_every_table(tmp_path):
     with closing(Cluster(tmp_path, program(), "")) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         with closing(Load(cluster.running())) as load:
             load.wait_for_writes(5)
         assert load.finish() == []

@@ -78,12 +78,12 @@ def test_a_leader_leaves_its_disk(tmp_path, how):
     cluster = Cluster(tmp_path, program(), SPLIT_SETTING, "--inject-faults=faults.toml")
     nodes = [cluster.add() for _ in range(3)]
     with own_file_systems(nodes) if how == "frozen" else nullcontext(), closing(cluster):
-        cluster.bootstrap(3)
+        cluster.found(3)
         nodes[0].create_table("probe")
         with closing(Load(nodes)) as load:
             load.wait_for_splits()
-            number = nodes[0].call("GET", "/ringleader/status")[1]["leader"]
-            sick, sound = nodes[number], nodes[(number + 1) % 3]
+            sick, sound, _ = cluster.leader_first()
+            number = sick.id()
             load.rotation.remove(sick)
             with impaired(sick, how):
                 time.sleep(0.1)
@@ -108,10 +108,9 @@ def test_a_leader_leaves_its_disk(tmp_path, how):
 
 def test_an_election_may_need_a_slow_disk(tmp_path):
     with closing(Cluster(tmp_path, program(), "", "--inject-faults=faults.toml")) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         cluster.nodes[0].create_table("probe")
-        number = cluster.nodes[0].call("GET", "/ringleader/status")[1]["leader"]
-        leader, slow, sound = (cluster.nodes[(number + it) % 3] for it in range(3))
+        leader, slow, sound = cluster.leader_first()
         with impaired(slow, "slow"):
             leader.stop()
             put = {"TableName": "probe", "Item": {"id": {"S": "a"}}}
@@ -120,10 +119,9 @@ def test_an_election_may_need_a_slow_disk(tmp_path):
 
 def test_hung_followers_make_the_cluster_unavailable(tmp_path):
     with closing(Cluster(tmp_path, program(), "", "--inject-faults=faults.toml")) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         cluster.nodes[0].create_table("probe")
-        number = cluster.nodes[0].call("GET", "/ringleader/status")[1]["leader"]
-        leader, first, second = (cluster.nodes[(number + it) % 3] for it in range(3))
+        leader, first, second = cluster.leader_first()
         with impaired(first, "hung"), impaired(second, "hung"):
             time.sleep(0.5)
             assert leader.dynamodb("PutItem", TableName="probe", Item={"id": {"S": "a"}})[0] != 200
@@ -132,17 +130,17 @@ def test_hung_followers_make_the_cluster_unavailable(tmp_path):
 
 def test_requests_go_around_a_broken_link_and_leaders_leave_it(tmp_path):
     with closing(Cluster(tmp_path, program(), SPLIT_SETTING)) as cluster:
-        cluster.bootstrap(3)
+        cluster.found(3)
         near, far, third = cluster.nodes
         with closing(Load(cluster.nodes)) as load:
             load.wait_for_splits()
             cluster.break_link(near, far)
-            wait_for("the third node leads everything", lambda: leaders(third), lambda it: it == {2})
+            wait_for("the third node leads everything", lambda: leaders(third), lambda it: it == {65})
             problems = {it["kind"]: it["message"] for it in near.listed("/ringleader/health", "problems")}
-            assert problems["link_broken"].endswith("node 0 and node 1")
+            assert problems["link_broken"].endswith("node 0 and node 64")
             near.wait_for_200("/readyz")
             failures = len(load.failures())
             load.wait_for_writes(100)
             # A partition that has just been split off has no leader yet.
-            assert load.failures()[failures:] == [] and leaders(third) - {None} == {2}
+            assert load.failures()[failures:] == [] and leaders(third) - {None} == {65}
             assert not load.finish()

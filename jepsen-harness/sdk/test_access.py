@@ -163,7 +163,6 @@ def test_kv(root):
         ("CreateClusterBackup", "POST", "backups/kv/create", ""),
         ("RestoreClusterBackup", "POST", "backups/restore", ""),
         ("RestoreClusterBackup", "POST", "backups/kv/restore", ""),
-        ("ChangeMembers", "POST", "members", ""),
         ("DrainNode", "POST", "drain", ""),
         ("RecoverCluster", "GET", "recover", ""),
         ("ChangeSettings", "POST", "settings", ""),
@@ -232,7 +231,7 @@ def test_storage_nodes_without_credentials_behind_a_router(server, tmp_path):
             ["backup", "create", table],
             ["backup", "status"],
             ["backup", "restore", "--archive", cluster.directory / "archive", "--table", table, "--as", "again"],
-            ["drain", "--node", "2", "--cancel"],
+            ["drain", "--node", "65", "--cancel"],
         ]:
             done = cluster.command(*arguments, caller=router)
             assert done.returncode == 0, done

@@ -142,19 +142,13 @@ impl Cluster {
     ///
     /// If the directory is not writable, a node does not start, or no leader appears.
     pub async fn start(setup: &Setup) -> Result<Self> {
-        Self::start_with(setup, "", NODES, false).await
+        Self::start_with(setup, "", NODES).await
     }
 
     /// Like [`Self::start`], but starts `count` nodes and adds the TOML lines in `settings` to each
     /// node's configuration. A cluster of more than [`NODES`] nodes has partitions, zones and
-    /// routers. If `ids_change` is set, the links also carry the traffic of nodes that come back
-    /// with a new id.
-    pub(crate) async fn start_with(
-        setup: &Setup,
-        settings: &str,
-        count: usize,
-        ids_change: bool,
-    ) -> Result<Self> {
+    /// routers.
+    pub(crate) async fn start_with(setup: &Setup, settings: &str, count: usize) -> Result<Self> {
         let namespaces = match setup.network {
             Network::Loopback => None,
             Network::Namespaces => Some(Namespaces::make(count)?),
@@ -168,30 +162,24 @@ impl Cluster {
         let (apis, peers) = addresses.split_at(count);
         let dialers: Dialers = Arc::new((0..count).map(|_| AtomicU32::new(0)).collect());
         let links = match setup.make {
-            Make::Ringleader if ids_change => {
+            Make::Ringleader => {
                 let directory = setup.directory.clone();
                 Links::open_by_id(peers, Arc::new(move |id| node::position(&directory, count, id)))
                     .await
             }
-            Make::Ringleader => Links::open(peers).await,
             Make::Etcd => Links::open_shared(peers, &dialers).await,
         };
         let links = links.context("cannot open a port for the links")?;
         let mut nodes = Vec::new();
         for id in 0..count {
-            // A node dials the others through its links. With shared listeners, it also announces its own.
-            let own =
-                links.get((id + 1) % count, id).filter(|_| ids_change || setup.make == Make::Etcd);
+            // All links to a node share one address, which that node announces as its own.
+            let own = links.get((id + 1) % count, id);
             let dial = |to: usize| links.get(id, to).or(own).map_or(peers[to], Link::address);
             let group: Vec<SocketAddr> = (0..count).map(dial).collect();
             let runner = namespaces.as_ref().map(|own| own.runner(id)).unwrap_or_default();
             let mut settings = settings.to_owned();
             if count > NODES {
-                settings.extend([
-                    "members = [0, 1, 2]\nzone = \"",
-                    ZONES[id % ZONES.len()],
-                    "\"\n",
-                ]);
+                settings.extend(["zone = \"", ZONES[id % ZONES.len()], "\"\n"]);
             }
             let node =
                 Node::prepare((setup, &settings), id, (apis[id], peers[id]), &group, runner)?;
@@ -203,6 +191,9 @@ impl Cluster {
             (Vec::new(), (count > NODES).then(|| (setup.clone(), settings.to_owned())));
         let mut cluster =
             Self { nodes, routers, joining, links, dialers, client_links, foreign, namespaces };
+        if setup.make == Make::Ringleader {
+            cluster.found(peers[0]).await.context(NotANode(setup.server.clone()))?;
+        }
         cluster.start_stopped().await.context(NotANode(setup.server.clone()))?;
         cluster.leader(RECOVERY_MAX).await?;
         if cluster.has_partitions() && setup.network == Network::Loopback {
@@ -219,6 +210,20 @@ impl Cluster {
             cluster.start_stopped().await?;
         }
         Ok(cluster)
+    }
+
+    /// Founds the cluster on the first node, whose peer address is `founder`. The next nodes join
+    /// in order, so that the first [`NODES`] hold the home groups and every run has the same ids.
+    async fn found(&mut self, founder: SocketAddr) -> Result<()> {
+        self.nodes[0].found(founder).await?;
+        for at in 1..self.nodes.len() {
+            self.nodes[at].spawn()?;
+            self.nodes[at].ready().await?;
+            if at + 1 == NODES {
+                view::await_copies(self.nodes[0].api(), RECOVERY_MAX).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Attaches to external servers, which support only client-side network faults.

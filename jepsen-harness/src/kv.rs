@@ -116,13 +116,12 @@ impl Plan {
     async fn start(&self) -> Result<Cluster> {
         crate::run::prepare(&self.directory)?;
         let setup = Setup::for_faults(&self.faults, &self.server, &self.directory);
-        let ids_change = self.faults.iter().any(Fault::changes_ids);
         let mut settings =
             format!("kv_tombstone_grace = {}\nkv_timeout_ms = 1500\n", TOMBSTONE_GRACE.as_secs());
         if self.encrypted {
             settings += &crate::encryption::setting(&self.directory)?;
         }
-        let cluster = Cluster::start_with(&setup, &settings, NODES, ids_change).await?;
+        let cluster = Cluster::start_with(&setup, &settings, NODES).await?;
         let mut client = KvClient::new(cluster.apis()[0], Duration::from_secs(30));
         for workload in &self.workloads {
             let created = client.create_table(&workload.name(), &workload.settings()).await;

@@ -89,9 +89,7 @@ pub(crate) async fn run_scenario(
 
     let mut cluster = if plan.endpoints.is_empty() {
         progress(&format!("starting {} nodes", scenario.nodes()));
-        let (settings, ids_change) =
-            (node_settings(plan, scenario)?, plan.faults.iter().any(Fault::changes_ids));
-        Cluster::start_with(&setup(plan), &settings, scenario.nodes(), ids_change).await?
+        Cluster::start_with(&setup(plan), &node_settings(plan, scenario)?, scenario.nodes()).await?
     } else {
         Cluster::attach(&plan.endpoints, setup(plan).access).await?
     };

@@ -1,4 +1,4 @@
-//! Trace validation: the nodes write full flight recordings, and `ringleader validate` joins and
+//! Trace validation: the nodes write full flight recordings, and `ringleader debug validate` joins and
 //! checks them.
 
 use std::fs;
@@ -18,7 +18,7 @@ const PART: &str = "traces: the joined recordings obey the models";
 /// affect it.
 pub(crate) const DIRECTORY: &str = "flights";
 
-/// The output of `ringleader validate --json`.
+/// The output of `ringleader debug validate --json`.
 #[derive(Deserialize)]
 struct Document {
     verdict: String,
@@ -57,7 +57,7 @@ pub(crate) async fn row(server: &Path, run: &Path) -> Row {
 
 async fn validate(server: &Path, run: &Path) -> Result<Document> {
     let mut command = Command::new(server);
-    command.args(["validate", "--json", "--"]).arg(run.join(DIRECTORY));
+    command.args(["debug", "validate", "--json", "--"]).arg(run.join(DIRECTORY));
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.with_context(|| format!("cannot start {}", server.display()))?;
     serde_json::from_slice(&output.stdout).ok().with_context(|| {

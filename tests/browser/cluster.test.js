@@ -89,9 +89,9 @@ test("the page follows splits, load and the death of a node without being reload
   await reader;
 
   process.kill(processes[1], "SIGKILL");
-  await page.locator("#health:not(.healthy) li", { hasText: "node 1" }).first().waitFor();
+  await page.locator("#health:not(.healthy) li", { hasText: "node 64" }).first().waitFor();
   await page.screenshot({ path: path.join(PAGES, "degraded.png"), fullPage: true });
-  await page.locator('.node.dead[data-node="1"]', { hasText: "0 replicas" }).waitFor();
+  await page.locator('.node.dead[data-node="64"]', { hasText: "0 replicas" }).waitFor();
   await page.getByText("The cluster is healthy").waitFor();
   assert.deepEqual(problems, []);
   await page.close();

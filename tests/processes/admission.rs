@@ -10,7 +10,7 @@ use std::time::Duration;
 fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
     let settings = "admission = \"uniform\"\nadmission_settings.failover_ms = 60000";
     let cluster = Cluster::new(1, settings);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let table = json!({
         "TableName": "tight",
         "ProvisionedThroughput": {"ReadCapacityUnits": 2, "WriteCapacityUnits": 1},
@@ -40,7 +40,7 @@ fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
 #[test]
 fn a_table_switches_to_on_demand_mode_four_times_a_day() {
     let cluster = Cluster::new(1, "admission = \"global\"");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("flexible");
     eventually(|| cluster.route(0, "GET /ringleader/partitions"));
     let provisioned = json!({
@@ -64,7 +64,7 @@ fn a_table_switches_to_on_demand_mode_four_times_a_day() {
 #[test]
 fn advise_names_the_command_that_switches_admission_control_on() {
     let cluster = Cluster::new(1, "");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     cluster.create_table("orders");
     let succeeds = |command: &str| {
         eventually(|| {

@@ -1,8 +1,7 @@
 //! Tests `ringleader backup`: restoring after the loss of a cluster, damaged archives, and copies
 //! of an archive. `make_archive_fixture.py` describes the fixture.
 
-use crate::cluster::{Cluster, eventually, unpack_fixture, until};
-use crate::members::KEYS;
+use crate::cluster::{Cluster, KEYS, eventually, unpack_fixture, until};
 use crate::regions;
 use serde_json::{Value, json};
 use std::fs;
@@ -102,7 +101,7 @@ fn create_orders(cluster: &Cluster) {
 #[test]
 fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
     let lost = Cluster::new(3, ARCHIVE);
-    let [first, second, third] = [0, 1, 2].map(|id| lost.start(id, &["--bootstrap"]));
+    let [first, second, third] = [0, 1, 2].map(|id| lost.enroll(id, &[]));
     create_orders(&lost);
     let put = |path: &str, body: &str| {
         eventually(|| lost.route_with(0, &format!("PUT /kv/{path}"), body))
@@ -131,7 +130,7 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
 
     let new = Cluster::new(1, &format!("{ARCHIVE}region = \"eu-north-1\""));
     fs::rename(lost.path("archive"), new.path("archive")).unwrap();
-    let _node = new.start(0, &["--bootstrap"]);
+    let _node = new.enroll(0, &[]);
     restore(&new, "", 0, "n=1, r=1, w=1 in place of n=3, r=2, w=2");
     assert_eq!([None, Some("by-shop")].map(|it| ids(&new, "orders", it)), ["a misfit", "a"]);
     assert!(paths.map(|it| values(&new, it)) == before);
@@ -161,7 +160,7 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
 #[test]
 fn an_archive_of_version_1_is_restored_and_overwrites_nothing() {
     let cluster = &with_fixture(ARCHIVE);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     restore(cluster, "--no-settings", 0, "3 restored, 1 skipped, 0 failed");
     let time = fs::read_to_string(cluster.path("time")).unwrap();
     restore(cluster, &format!("--table orders --time {time} --as middle"), 0, "3 items");
@@ -191,7 +190,7 @@ fn an_archive_of_version_1_is_restored_and_overwrites_nothing() {
 #[test]
 fn damage_is_named_and_never_restored() {
     let cluster = &with_fixture(ARCHIVE);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let [journal, round, keys, items] = [
         ("orders", "series", "data"),
         ("orders", "series", "rounds"),
@@ -224,7 +223,7 @@ fn damage_is_named_and_never_restored() {
 fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
     let cluster = &with_fixture(&format!("{}archive = \"copy\"", crate::cluster::SIGNED));
     fs::write(cluster.path("keys"), KEYS).unwrap();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     for route in ["create", "restore", "kv/create", "kv/restore"] {
         let answer = cluster.text(0, &format!("POST /ringleader/backups/{route}?table=carts"));
         assert!(answer.contains("needs a signature"), "{answer}");
@@ -246,7 +245,7 @@ fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
 #[test]
 fn an_archive_that_is_not_mounted_is_not_created_again() {
     let cluster = Cluster::new(1, ARCHIVE);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     create_orders(&cluster);
     fs::rename(cluster.path("archive"), cluster.path("away")).unwrap();
     fs::create_dir_all(cluster.path("archive")).unwrap();
@@ -261,7 +260,7 @@ fn an_archive_that_is_not_mounted_is_not_created_again() {
 #[test]
 fn a_table_whose_history_is_damaged_is_copied_again_before_its_deletion() {
     let cluster = Cluster::new(1, ARCHIVE);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     create_orders(&cluster);
     let data = last_file(&cluster, "orders", "series", "data");
     fs::remove_dir_all(data.parent().unwrap()).unwrap();
@@ -295,7 +294,7 @@ fn a_stored_backup_of_a_later_attempt_is_verified_and_restored() {
     let cluster = Cluster::new(1, ARCHIVE);
     unpack_fixture("archive-attempt", &cluster.path(""));
     cluster.expect("backup verify --archive archive", 0, "");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     restore(&cluster, "--table orders", 0, "orders");
     assert_eq!(ids(&cluster, "orders", None), "a misfit");
 }
@@ -303,7 +302,7 @@ fn a_stored_backup_of_a_later_attempt_is_verified_and_restored() {
 #[test]
 fn a_request_that_the_ledger_could_not_read_back_is_refused() {
     let cluster = Cluster::new(1, "buckets = [\"files=files\"]\n");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let deep = (0..125).fold(json!(1), |inner, _| json!([inner]));
     let request = json!({
         "S3BucketSource": {"S3Bucket": "files", "Unknown": deep},
@@ -317,7 +316,7 @@ fn a_request_that_the_ledger_could_not_read_back_is_refused() {
 #[test]
 fn a_finished_backup_survives_a_ledger_that_was_set_back() {
     let cluster = Cluster::new(1, &format!("{ARCHIVE}backup_rate = 1048576\n"));
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     create_orders(&cluster);
     for id in 0..18 {
         let item = json!({"id": {"S": id.to_string()}, "text": {"S": "x".repeat(380_000)}});
@@ -388,7 +387,7 @@ fn put(cluster: &Cluster, table: &str, id: &str) {
 #[test]
 fn by_default_all_tables_are_restored_to_one_time() {
     let lost = Cluster::new(1, ARCHIVE);
-    let node = lost.start(0, &["--bootstrap"]);
+    let node = lost.enroll(0, &[]);
     for table in ["idle", "debit", "credit"] {
         protect(&lost, table);
     }
@@ -414,7 +413,7 @@ fn by_default_all_tables_are_restored_to_one_time() {
 
     let new = Cluster::new(1, ARCHIVE);
     fs::rename(lost.path("archive"), new.path("archive")).unwrap();
-    let _node = new.start(0, &["--bootstrap"]);
+    let _node = new.enroll(0, &[]);
     restore(&new, "--no-settings", 0, "3 restored");
     let [debit, credit] = ["debit", "credit"].map(|it| ids(&new, it, None));
     assert!(
@@ -432,7 +431,7 @@ fn by_default_all_tables_are_restored_to_one_time() {
 fn a_table_whose_history_has_a_gap_is_not_taken_for_idle() {
     let cluster = &Cluster::new(1, ARCHIVE);
     unpack_fixture("archive-gap", &cluster.path(""));
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     restore(cluster, "--no-settings", 0, "the other tables end there");
     assert_eq!(["debit", "credit"].map(|it| ids(cluster, it, None)), ["0 1 2 3 4 5 6 7 8 9"; 2]);
     restore(cluster, "--table credit --newest --as newest --no-settings", 0, "30 items");
@@ -454,7 +453,7 @@ fn restored(cluster: &Cluster, member: &str) -> Value {
 #[test]
 fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
     let lost = Cluster::new(1, ARCHIVE);
-    let node = lost.start(0, &["--bootstrap"]);
+    let node = lost.enroll(0, &[]);
     lost.create_table("plain");
     backup(&lost, "create plain", 0, "has 0 items");
     protect(&lost, "orders");
@@ -463,7 +462,7 @@ fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
 
     let new = Cluster::new(1, ARCHIVE);
     fs::rename(lost.path("archive"), new.path("archive")).unwrap();
-    let _node = new.start(0, &["--bootstrap"]);
+    let _node = new.enroll(0, &[]);
     restore(&new, "", 0, "it is behind, and may lack writes up to");
     assert_eq!(restored(&new, "may_split"), json!({"orders": false, "plain": true}));
 }
@@ -472,7 +471,7 @@ fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
 #[test]
 fn a_restored_replica_of_a_global_table_says_that_it_no_longer_replicates() {
     let [east, west] = regions::configure("http", ARCHIVE);
-    let nodes = [&east, &west].map(|it| it.start(0, &["--bootstrap"]));
+    let nodes = [&east, &west].map(|it| it.enroll(0, &[]));
     protect(&west, "local");
     for table in ["series", "backup"] {
         east.create_table(table);
@@ -493,7 +492,7 @@ fn a_restored_replica_of_a_global_table_says_that_it_no_longer_replicates() {
 }
 
 fn assert_names_replicas(cluster: &Cluster) {
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     restore(cluster, "--no-settings", 0, "it was a replica of a global table with east");
     let expected = json!({"backup": ["east"], "local": [], "series": ["east"]});
     assert_eq!(restored(cluster, "replicas"), expected);
@@ -510,14 +509,14 @@ fn a_stored_archive_names_the_replicas_of_its_tables() {
 fn a_region_warns_that_an_earlier_release_has_recorded_no_replicas() {
     let [_, west] = regions::configure("http", ARCHIVE);
     unpack_fixture("archive-v1", &west.path(""));
-    let _node = west.start(0, &["--bootstrap"]);
+    let _node = west.enroll(0, &[]);
     restore(&west, "--table plain", 0, "does not say whether it was a global table");
 }
 
 #[test]
 fn a_lost_folder_is_named_and_holds_up_only_its_own_table() {
     let cluster = &Cluster::new(1, ARCHIVE);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     for table in ["kept", "lost"] {
         cluster.create_table(table);
         backup(cluster, &format!("create {table}"), 0, "has 0 items");
@@ -556,7 +555,7 @@ fn a_lost_folder_is_named_and_holds_up_only_its_own_table() {
 #[test]
 fn an_archive_moves_without_a_gap_and_a_damaged_round_spares_earlier_times() {
     let cluster = &Cluster::new(1, ARCHIVE);
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     protect(cluster, "orders");
     put(cluster, "orders", "a");
     let early = await_present(cluster, "orders");

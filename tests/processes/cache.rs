@@ -18,7 +18,7 @@ impl Cached {
     /// Starts a node with the table `items`, and a router whose cache has the given TTL.
     fn new(settings: &str, ttl: u64) -> Self {
         let mut cluster = Cluster::new(1, settings);
-        let node = cluster.start(NODE, &["--bootstrap"]);
+        let node = cluster.enroll(NODE, &[]);
         cluster.create_table("items");
         let setup = format!(
             "export RINGLEADER_ROUTER_CACHE_BYTES=1000000 RINGLEADER_ROUTER_CACHE_TTL={ttl}"

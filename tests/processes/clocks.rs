@@ -19,7 +19,7 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     let start = |id, offset_ms| {
         set_clock(&cluster, id, 1, offset_ms);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("clock-{id}.toml")])
+        cluster.enroll(id, &["--inject-faults", &format!("clock-{id}.toml")])
     };
     let _nodes = [start(0, 0), start(1, 0)];
     cluster.create_table("events");
@@ -66,7 +66,7 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
 fn a_node_that_goes_by_its_machine_follows_a_step_at_once() {
     let cluster = Cluster::new(1, "machine_clock = true");
     set_clock(&cluster, 0, 1, 0);
-    let _node = cluster.start(0, &["--bootstrap", "--inject-faults", "clock-0.toml"]);
+    let _node = cluster.enroll(0, &["--inject-faults", "clock-0.toml"]);
     cluster.create_table("events");
     let expiry = json!({"Enabled": true, "AttributeName": "until"});
     let expiry = json!({"TableName": "events", "TimeToLiveSpecification": expiry});
@@ -83,16 +83,16 @@ fn a_node_that_goes_by_its_machine_follows_a_step_at_once() {
 
 #[test]
 fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let cluster = Cluster::listed(3, "election_timeout_ms = 1000");
     set_clock(&cluster, 0, 1, -YEAR_MS);
-    let _behind = cluster.start(0, &["--bootstrap", "--inject-faults", "clock-0.toml"]);
-    let _right = cluster.start(1, &["--bootstrap"]);
+    let _behind = cluster.start(0, &["--inject-faults", "clock-0.toml"]);
+    let _right = cluster.start(1, &[]);
     let put = json!({"TableName": "events", "Item": {"id": {"S": "a"}}});
     eventually(|| match cluster.ask(1, "PutItem", &put) {
         Err(error) if error.contains("the clocks of the running nodes disagree") => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    let _third = cluster.start(2, &["--bootstrap"]);
+    let _third = cluster.start(2, &[]);
     cluster.create_table("events");
     cluster.call(1, "PutItem", &put);
 }
@@ -101,7 +101,7 @@ fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it
 fn start_two(cluster: &Cluster, offsets_ms: [i64; 2]) -> [Node; 2] {
     [0, 1].map(|id| {
         set_clock(cluster, id, 1, offsets_ms[id]);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("clock-{id}.toml")])
+        cluster.start(id, &["--inject-faults", &format!("clock-{id}.toml")])
     })
 }
 
@@ -112,7 +112,7 @@ fn clock(cluster: &Cluster, id: usize, flags: &str) -> String {
 #[test]
 #[ignore = "slow"]
 fn two_nodes_that_start_eight_seconds_apart_take_writes_and_name_the_offset() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let cluster = Cluster::listed(3, "election_timeout_ms = 1000");
     let _nodes = start_two(&cluster, [0, 8_000]);
     cluster.create_table("songs");
     cluster.call(1, "PutItem", &song("a"));
@@ -125,7 +125,7 @@ fn two_nodes_that_start_eight_seconds_apart_take_writes_and_name_the_offset() {
 #[test]
 #[ignore = "slow"]
 fn accepting_the_time_settles_a_tie_but_does_not_overrule_a_majority() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
+    let cluster = Cluster::listed(3, "election_timeout_ms = 1000");
     let _nodes = start_two(&cluster, [-YEAR_MS, 0]);
     cluster.await_health(0, "compared with node 0, node 1 is 31536000 s ahead");
     cluster.apply_remedy(0, &["clocks_disagree"], "clock --accept", || {
@@ -135,7 +135,7 @@ fn accepting_the_time_settles_a_tie_but_does_not_overrule_a_majority() {
     std::thread::sleep(std::time::Duration::from_secs(6));
     cluster.create_table("songs");
     cluster.call(0, "PutItem", &song("a"));
-    let _third = cluster.start(2, &["--bootstrap"]);
+    let _third = cluster.start(2, &[]);
     cluster.await_health(0, "\"healthy\"");
     cluster.expect(&clock(&cluster, 0, " --accept"), 2, "most machines show another time");
 }
@@ -144,7 +144,7 @@ fn accepting_the_time_settles_a_tie_but_does_not_overrule_a_majority() {
 #[ignore = "slow"]
 fn accepting_the_time_lets_items_expire_after_a_stop_of_ninety_days() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000");
-    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.create_table("songs");
     let expiry = json!({"Enabled": true, "AttributeName": "until"});
     let update = json!({"TableName": "songs", "TimeToLiveSpecification": expiry});
@@ -199,8 +199,8 @@ fn an_evacuation_sees_the_backlog_while_the_nodes_dispute_the_time() {
 #[test]
 #[ignore = "slow"]
 fn a_policy_with_a_time_allows_nothing_while_the_nodes_dispute_the_time() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
-    let nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let cluster = Cluster::listed(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
+    let nodes = [0, 1].map(|id| cluster.start(id, &[]));
     create_table_whose_reads_have_ended(&cluster);
     drop(nodes);
     let _nodes = start_in_a_tie(&cluster);
@@ -233,10 +233,10 @@ fn create_table_whose_reads_have_ended(cluster: &Cluster) {
 #[test]
 fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
     let cluster = Cluster::new(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let _nodes = [0, 1].map(|id| cluster.enroll(id, &[]));
     create_table_whose_reads_have_ended(&cluster);
     set_clock(&cluster, 2, 1, -YEAR_MS);
-    let _behind = cluster.start(2, &["--bootstrap", "--inject-faults", "clock-2.toml"]);
+    let _behind = cluster.enroll(2, &["--inject-faults", "clock-2.toml"]);
     let key = json!({"id": {"S": "a"}});
     cluster.call(2, "PutItem", &json!({"TableName": "events", "Item": key}));
     for _ in 0..5 {
@@ -253,9 +253,8 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
 fn start_accepting(cluster: &Cluster, offset_ms: i64) -> Node {
     cluster.forget_time(0);
     set_clock(cluster, 0, 1, offset_ms);
-    let first = (!cluster.path("data-0").exists()).then_some("--bootstrap");
-    cluster
-        .start(0, &first.into_iter().chain(["--inject-faults", "clock-0.toml"]).collect::<Vec<_>>())
+    let start = if cluster.path("data-0").exists() { Cluster::start } else { Cluster::enroll };
+    start(cluster, 0, &["--inject-faults", "clock-0.toml"])
 }
 
 #[test]

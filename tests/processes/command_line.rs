@@ -96,6 +96,8 @@ fn a_node_without_a_store() {
     let (code, said) = ringleader(&SERVE, directory.path());
     assert_eq!((code, said.lines().count()), (4, 1), "{said}");
     assert!(said.starts_with("ringleader: storage data: there is no store: "), "{said}");
+    assert!(said.contains("`ringleader init`") && said.contains("`ringleader repair`"), "{said}");
+    assert!(!directory.path().join("data").exists());
 }
 
 #[test]
@@ -126,16 +128,4 @@ fn a_node_that_does_not_answer() {
     let free = format!("127.0.0.1:{}", port::free());
     let (code, said) = ringleader(&["status", "--endpoint", &free], directory.path());
     assert_eq!((code, said), (3, format!("ringleader: no answer from {free}\n")));
-}
-
-#[test]
-fn commands_of_earlier_releases_work_and_stay_out_of_the_help() {
-    let cluster = crate::cluster::Cluster::new(0, "");
-    let (help, serve_help) = (cluster.run("--help").1, cluster.run("serve --help").1);
-    for command in ["members", "flight", "validate", "ring"] {
-        assert!(!help.contains(&format!("\n  {command} ")), "{help}");
-        cluster.expect(&format!("{command} --help"), 0, "Usage");
-    }
-    assert!(!serve_help.contains("--bootstrap"), "{serve_help}");
-    assert_eq!(cluster.run("debug ring --nodes 3"), cluster.run("ring --nodes 3"));
 }

@@ -17,13 +17,17 @@ fn tamper(cluster: &Cluster, id: usize, occurrence: usize) {
         Store::open_lsm(&cluster.path(format!("data-{id}")), StoreOptions::new(64 << 20, 0))
             .unwrap();
     store.blocking(|| {
-        let mut view = store.view(0);
-        let applied = view.checkpoint().unwrap();
-        let mut bytes = view.snapshot().unwrap().part(None, 1 << 20).unwrap().bytes;
-        let at = (0..bytes.len())
-            .filter(|&it| bytes[it..].starts_with(b"original"))
-            .nth(occurrence)
-            .unwrap();
+        // A node that has joined numbers its views in the order in which it got its replicas.
+        let with_text = |id| {
+            let mut view = store.view(id);
+            let applied = view.checkpoint().unwrap();
+            let bytes = view.snapshot().unwrap().part(None, 1 << 20).unwrap().bytes;
+            let mut starts = (0..bytes.len()).filter(|&it| bytes[it..].starts_with(b"original"));
+            let at = starts.nth(occurrence)?;
+            Some((view, applied, bytes, at))
+        };
+        let (mut view, applied, mut bytes, at) =
+            store.views().into_iter().find_map(with_text).unwrap();
         bytes[at..at + 8].copy_from_slice(b"tampered");
         view.stage(0, &bytes).unwrap();
         view.finish_staging(applied).unwrap();
@@ -56,7 +60,7 @@ fn index_has(cluster: &Cluster, id: usize, text: &str) -> bool {
 /// Starts a cluster with an indexed table that contains twenty items and the marked item.
 fn start(count: usize) -> (Cluster, Vec<Node>) {
     let cluster = Cluster::new(count, "election_timeout_ms = 500");
-    let nodes = (0..count).map(|id| cluster.start(id, &["--bootstrap"])).collect();
+    let nodes = (0..count).map(|id| cluster.enroll(id, &[])).collect();
     eventually(|| cluster.route(0, "GET /ringleader/partitions"));
     let key = |name| json!([{"AttributeName": name, "KeyType": "HASH"}]);
     let attributes = ["id", "tag"].map(|it| json!({"AttributeName": it, "AttributeType": "S"}));
@@ -93,7 +97,7 @@ fn a_changed_replica_is_named_until_it_is_repaired() {
     check(
         &cluster,
         1,
-        &["group 0 differ on node 2: 1 difference,", "marked", "differences remain"],
+        &["group 0 differ on node 65: 1 difference,", "marked", "differences remain"],
     );
     let _repaired = cluster.apply_remedy(1, &["replicas_differ"], "ringleader repair", || {
         changed.stop();
@@ -150,7 +154,7 @@ fn after_a_stop_of_all_nodes_an_index_is_mended_without_an_operator() {
 #[test]
 fn a_changed_entry_of_a_local_index_is_named_until_its_item_is_written_again() {
     let cluster = Cluster::new(1, "");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     let key = |range| json!([{"AttributeName": "id", "KeyType": "HASH"}, {"AttributeName": range, "KeyType": "RANGE"}]);
     let attributes =
         ["id", "tag", "rank"].map(|it| json!({"AttributeName": it, "AttributeType": "S"}));

@@ -149,8 +149,8 @@ fn one_node_grows_to_five_survives_two_losses_shrinks_to_one_and_is_replaced() {
 
 #[test]
 fn a_lower_number_from_an_earlier_release_removes_no_replica() {
-    let cluster = Cluster::new(3, "copies = 1");
-    let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let cluster = Cluster::listed(3, "copies = 1");
+    let _nodes = [0, 1, 2].map(|id| cluster.start(id, &[]));
     cluster.create_table("songs");
     until(|| cluster.text(0, "GET /ringleader/settings").contains("\"copies\":1"));
     std::thread::sleep(Duration::from_secs(2));
@@ -162,8 +162,8 @@ fn a_lower_number_from_an_earlier_release_removes_no_replica() {
 #[test]
 #[ignore = "slow"]
 fn lowering_copies_just_after_a_node_has_died_keeps_the_living() {
-    let cluster = Cluster::new(3, SETTINGS.rsplit_once('\n').unwrap().0);
-    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    let cluster = Cluster::new(3, SETTINGS);
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.enroll(id, &[])));
     cluster.create_table("songs");
     for key in 0..200 {
         let item = json!({"id": {"S": key.to_string()}, "text": {"S": "x".repeat(600)}});

@@ -29,8 +29,8 @@ fn leader(cluster: &Cluster) -> usize {
 
 /// Starts nodes whose accounts are on disk and not in memory.
 fn filled<const N: usize>(cluster: &Cluster, engine: &str) -> [Node; N] {
-    let start = |arguments: &[&str]| std::array::from_fn(|id| cluster.start(id, arguments));
-    let nodes: [Node; N] = start(&["--bootstrap", "--engine", engine]);
+    let first = if cluster.path("data-0").exists() { Cluster::start } else { Cluster::enroll };
+    let nodes: [Node; N] = std::array::from_fn(|id| first(cluster, id, &["--engine", engine]));
     cluster.create_table("accounts");
     let padding = "x".repeat(60_000);
     for id in ACCOUNTS.map(|it| it.to_string()) {
@@ -44,7 +44,7 @@ fn filled<const N: usize>(cluster: &Cluster, engine: &str) -> [Node; N] {
         });
     }
     nodes.into_iter().for_each(Node::stop);
-    start(&[])
+    std::array::from_fn(|id| cluster.start(id, &[]))
 }
 
 /// Returns the files that contain a node's tables, for either storage engine.
@@ -108,7 +108,7 @@ fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
 #[test]
 #[ignore = "slow"]
 fn a_repair_does_not_copy_the_leaders_damage() {
-    let cluster = Cluster::new(3, SETTINGS);
+    let cluster = Cluster::listed(3, SETTINGS);
     let mut nodes = filled::<3>(&cluster, "btree").map(Some);
     let damaged = leader(&cluster);
     let follower = (damaged + 1) % 3;
@@ -142,7 +142,7 @@ fn a_local_read_of_a_damaged_item_stops_the_node_too() {
 #[test]
 fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
     let cluster = Cluster::new(1, "");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     cluster.create_table("notes");
     let item = json!({"id": {"S": "1"}, "title": {"S": "x".repeat(70_000)}});
     cluster.call(0, "PutItem", &json!({"TableName": "notes", "Item": item}));

@@ -1,7 +1,7 @@
 //! Tests `ringleader dev` as a process. It must start, keep its data, report a node that dies, and
 //! stop its nodes however it ends itself.
 
-use crate::cluster::port;
+use crate::cluster::{Cluster, port, until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -240,4 +240,45 @@ fn a_program_learns_the_free_ports_from_a_line_of_json() {
     }
     assert!(process.wait().unwrap().success());
     assert_eq!(events.next().unwrap()["event"], "stopping");
+}
+
+/// Runs `dev` with three nodes on free ports, and returns its process and its first event.
+fn start_three(data: &Path) -> (Child, serde_json::Value) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringleader"));
+    command.args(["dev", "--port=0", "--json", "--stop-with-stdin", "--data"]).arg(data);
+    let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let line = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    (process, serde_json::from_str(&line).unwrap())
+}
+
+/// Returns the ids of the nodes in the first event, and stops `dev` once the cluster survives the
+/// loss of a node.
+fn ids_of((mut process, ready): (Child, serde_json::Value)) -> Vec<u64> {
+    let line = format!("status --check --endpoint {}", ready["endpoint"].as_str().unwrap());
+    let commands = Cluster::new(0, "");
+    until(|| commands.run(&line).1.contains("survives the loss of any one node"));
+    assert!(process.wait().unwrap().success());
+    ready["nodes"].as_array().unwrap().iter().map(|it| it["id"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn three_nodes_find_each_other_at_new_ports_and_an_empty_one_joins_again() {
+    let directory = tempfile::tempdir().unwrap();
+    for _ in 0..2 {
+        assert_eq!(ids_of(start_three(directory.path())), [0, 64, 65]);
+    }
+    std::fs::remove_dir_all(directory.path().join("node-0")).unwrap();
+    let (mut process, ready) = start_three(directory.path());
+    assert_eq!(ready["nodes"][0]["id"], 66);
+    assert!(process.wait().unwrap().success());
+}
+
+#[test]
+fn the_listed_members_of_an_earlier_release_keep_their_ids() {
+    let earlier = Cluster::listed(3, "");
+    for id in 0..3 {
+        earlier.copy(&format!("data-{id}"), &format!("node-{id}"));
+    }
+    std::fs::write(earlier.path("cluster.toml"), "nodes = 3\n").unwrap();
+    assert_eq!(ids_of(start_three(&earlier.path(""))), [0, 1, 2]);
 }

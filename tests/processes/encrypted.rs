@@ -21,12 +21,12 @@ pub(crate) fn issue(cluster: &Cluster, name: &str, change: fn(&mut CertificatePa
     write(format!("{name}-node.key"), key.serialize_pem());
 }
 
-/// Configures three nodes with certificates from the authority `ours`. Also writes the files of a
+/// Sets up three listed members with certificates from the authority `ours`. Also writes the files of a
 /// second authority, `theirs`.
 fn encrypted() -> Cluster {
     let files = "certificate = \"ours-node.pem\"\nkey = \"ours-node.key\"";
     let settings = format!("[api_tls]\n{files}\n[peer_tls]\n{files}\nauthority = \"ours.pem\"");
-    let cluster = Cluster::new(3, &settings);
+    let cluster = Cluster::listed(3, &settings);
     for name in ["ours", "theirs"] {
         issue(&cluster, name, |_| ());
     }
@@ -51,14 +51,14 @@ fn leader(cluster: &Cluster, id: usize) -> Option<u64> {
 #[ignore = "slow"]
 fn only_nodes_with_a_certificate_of_the_group_take_part() {
     let cluster = encrypted();
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let _nodes = [0, 1].map(|id| cluster.start(id, &[]));
     let peer_tls = |name| {
         format!(
             "[peer_tls]\ncertificate = \"{name}-node.pem\"\nkey = \"{name}-node.key\"\nauthority = \"{name}.pem\""
         )
     };
     cluster.edit(2, &peer_tls("ours"), &peer_tls("theirs"));
-    let stranger = cluster.start(2, &["--bootstrap"]);
+    let stranger = cluster.start(2, &[]);
     until(|| leader(&cluster, 0).is_some_and(|it| leader(&cluster, 1) == Some(it)));
     assert_eq!(leader(&cluster, 2), None, "it has no connection to the others");
     stranger.stop();
@@ -71,7 +71,7 @@ fn only_nodes_with_a_certificate_of_the_group_take_part() {
 #[ignore = "slow"]
 fn clients_find_out_whom_they_speak_to() {
     let cluster = encrypted();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.start(0, &[]);
     for (scheme, arguments, code, words) in [
         ("https", " --authority ours.pem", 0, ""),
         ("http", "", 3, "the port speaks TLS: use https://"),
@@ -130,7 +130,7 @@ fn nodes_that_disagree_on_tls_name_the_setting() {
     let cluster = encrypted();
     let peer_tls = "[peer_tls]\ncertificate = \"ours-node.pem\"\nkey = \"ours-node.key\"\nauthority = \"ours.pem\"";
     cluster.edit(1, peer_tls, "");
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let _nodes = [0, 1].map(|id| cluster.start(id, &[]));
     until(|| cluster.log(0).contains("this end uses TLS and the other one does not"));
     until(|| cluster.log(1).contains("the other end uses TLS and this one does not"));
 }
@@ -161,7 +161,7 @@ fn a_certificate_that_is_its_own_authority_serves_commands_clients_and_peers() {
         sign_itself(&cluster, name, 2999);
     }
     cluster.expect("config check --config 0.toml", 0, "");
-    let [first, _second] = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let (first, _second) = (cluster.enroll(0, &[]), cluster.start(1, &[]));
     let ask = |authority| {
         format!("status --check --endpoint https://{} --authority {authority}", cluster.endpoint(0))
     };
@@ -221,7 +221,7 @@ fn errors_name_what_is_wrong_with_a_certificate_or_a_key() {
         std::fs::write(cluster.path(file), before).unwrap();
     }
     let plain = Cluster::new(1, "");
-    let _node = plain.start(0, &["--bootstrap"]);
+    let _node = plain.enroll(0, &[]);
     cluster.expect(
         &(status(&plain, "https", 0) + " --authority ours.pem"),
         3,

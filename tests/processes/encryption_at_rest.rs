@@ -57,8 +57,9 @@ fn backup(cluster: &Cluster, id: usize, action: &str, words: &str) {
 /// Sets up one stopped node with master key 1 from a fixture, which `make_encrypted_fixture.py`
 /// describes.
 fn with_fixture() -> Cluster {
-    let cluster = Cluster::new(1, SETTINGS);
-    unpack_fixture("encrypted-v1", &cluster.path(""));
+    let directory = tempfile::tempdir().unwrap();
+    unpack_fixture("encrypted-v1", directory.path());
+    let cluster = Cluster::listed_in(directory, 1, SETTINGS);
     set_keys(&cluster, "1");
     cluster
 }
@@ -67,7 +68,7 @@ fn with_fixture() -> Cluster {
 fn a_cluster_is_encrypted_one_node_at_a_time_and_can_be_repaired() {
     let cluster = Cluster::new(3, SETTINGS);
     let nodes = [(0, "lsm"), (1, "btree"), (2, "lsm")]
-        .map(|(id, engine)| cluster.start(id, &["--bootstrap", "--engine", engine]));
+        .map(|(id, engine)| cluster.enroll(id, &["--engine", engine]));
     create_tables(&cluster, r#"{"r": 2, "w": 2}"#);
     plant(&cluster, 0, 0);
     set_keys(&cluster, "1");
@@ -107,7 +108,7 @@ fn a_cluster_is_encrypted_one_node_at_a_time_and_can_be_repaired() {
 #[test]
 fn a_single_node_keeps_its_data_and_no_readable_file() {
     let cluster = Cluster::new(1, "");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     create_tables(&cluster, r#"{"n": 1, "r": 1, "w": 1}"#);
     plant(&cluster, 0, 0);
     node.stop();
@@ -140,7 +141,7 @@ fn a_wrong_or_missing_key_is_named_and_changes_nothing() {
         ("serve --config 0.toml", 2),
         ("repair --config 0.toml", 2),
         ("config --config 0.toml", 2),
-        ("flight data-0/group-0-1.flight", 2),
+        ("debug flight data-0/group-0-1.flight", 2),
         ("backup verify --archive archive", 4),
     ] {
         cluster.expect(line, code, "--encryption-key-file");
@@ -178,7 +179,8 @@ fn the_stored_format_opens_and_its_master_key_rotates() {
     set_keys(&cluster, "2");
     // Only the build that wrote a recording is guaranteed to replay it, so check only that
     // decryption works.
-    let (_, said) = cluster.run(&format!("flight data-0/group-0-1.flight --last 0 {WITH_KEY}"));
+    let (_, said) =
+        cluster.run(&format!("debug flight data-0/group-0-1.flight --last 0 {WITH_KEY}"));
     assert!(!said.contains("encrypted") && !said.contains("authentication"), "{said}");
     cluster.expect(&format!("backup copy --archive archive --to copy {WITH_KEY}"), 0, "0 damaged");
     cluster.expect("backup list --archive copy", 4, "encrypted");
@@ -188,17 +190,16 @@ fn the_stored_format_opens_and_its_master_key_rotates() {
     let new = Cluster::new(1, SETTINGS);
     fs::rename(cluster.path("copy"), new.path("archive")).unwrap();
     set_keys(&new, "2");
-    let _new_node = new.start(0, &["--bootstrap", WITH_KEY]);
+    let _new_node = new.enroll(0, &[WITH_KEY]);
     backup(&new, 0, &format!("restore --archive archive {WITH_KEY}"), "");
     assert_planted(&new, 1);
 }
 
 #[test]
 fn a_lost_disk_is_not_replaced_without_the_key_that_a_table_was_promised() {
-    let cluster = Cluster::new(3, SETTINGS);
+    let cluster = Cluster::listed(3, SETTINGS);
     set_keys(&cluster, "1");
-    let [_first, _second, third] =
-        [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap", WITH_KEY]));
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &[WITH_KEY]));
     cluster.create_table("orders");
     cluster.call(
         0,
@@ -229,7 +230,7 @@ fn stored(cluster: &Cluster, id: usize, name: &str, other_than: &Value) -> Value
 fn a_new_node_needs_the_clusters_key_through_a_rotation_until_encryption_is_off() {
     let mut cluster = Cluster::new(1, "");
     set_keys(&cluster, "1");
-    let node = cluster.start(0, &["--bootstrap", WITH_KEY]);
+    let node = cluster.enroll(0, &[WITH_KEY]);
     cluster.configure_joining(&format!("join = \"{}\"", cluster.peer_address(0)));
     cluster.expect("serve --config 1.toml", 2, "the cluster is encrypted");
     let old = stored(&cluster, 0, "master_key", &Value::Null);
@@ -258,10 +259,9 @@ fn a_new_node_needs_the_clusters_key_through_a_rotation_until_encryption_is_off(
 
 #[test]
 fn a_member_cannot_leave_the_clusters_key() {
-    let cluster = Cluster::new(2, "");
+    let cluster = Cluster::listed(2, "");
     set_keys(&cluster, "1");
-    let (_first, second) =
-        (cluster.start(0, &["--bootstrap", WITH_KEY]), cluster.start(1, &["--bootstrap"]));
+    let (_first, second) = (cluster.start(0, &[WITH_KEY]), cluster.start(1, &[]));
     let key = stored(&cluster, 1, "master_key", &Value::Null);
     drop(second);
     set_keys(&cluster, "2");
@@ -286,14 +286,14 @@ fn a_member_cannot_leave_the_clusters_key() {
 fn a_cluster_that_only_restores_does_not_open_the_archive_to_its_own_key() {
     let (source, drill) = (Cluster::new(1, SETTINGS), Cluster::new(1, SETTINGS));
     set_keys(&source, "1");
-    let node = source.start(0, &["--bootstrap", WITH_KEY]);
+    let node = source.enroll(0, &[WITH_KEY]);
     source.create_table("orders");
     backup(&source, 0, "create orders --name nightly", "");
     node.stop();
     std::os::unix::fs::symlink(source.path("archive"), drill.path("archive")).unwrap();
     let before = files(&source.path("archive"));
     set_keys(&drill, "21");
-    let _node = drill.start(0, &["--bootstrap", WITH_KEY]);
+    let _node = drill.enroll(0, &[WITH_KEY]);
     backup(&drill, 0, &format!("restore --archive archive --no-settings {WITH_KEY}"), "1 restored");
     assert!(files(&source.path("archive")) == before);
 
@@ -322,7 +322,7 @@ fn health_names_a_backup_whose_master_key_the_cluster_lacks() {
 #[ignore = "slow"]
 fn the_first_key_is_recorded_although_a_node_is_dead() {
     let cluster = Cluster::new(3, "heal_after = 3");
-    let [first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [first, second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     stored(&cluster, 1, "generation", &json!(0));
     drop((first, third));
     set_keys(&cluster, "1");
@@ -338,7 +338,7 @@ fn the_first_key_is_recorded_although_a_node_is_dead() {
 fn backups_go_on_after_the_last_node_with_a_key_has_left() {
     let mut cluster = Cluster::new(1, "archive = \"archive\"");
     set_keys(&cluster, "1");
-    let old = cluster.start(0, &["--bootstrap", WITH_KEY]);
+    let old = cluster.enroll(0, &[WITH_KEY]);
     cluster.create_table("orders");
     cluster.call(0, "PutItem", &json!({"TableName": "orders", "Item": {"id": {"S": "a"}}}));
     let recovery = json!({"TableName": "orders", "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": true}});
@@ -369,7 +369,7 @@ fn backups_go_on_after_the_last_node_with_a_key_has_left() {
 #[ignore = "slow"]
 fn a_node_that_missed_the_first_conversion_asks_its_peers_for_the_key() {
     let mut cluster = Cluster::new(3, "");
-    let [_first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [_first, second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     stored(&cluster, 1, "generation", &json!(0));
     stored(&cluster, 2, "generation", &json!(0));
     drop((second, third));

@@ -105,10 +105,10 @@ fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
     (cluster, Service { nodes, signed })
 }
 
-/// Starts all nodes, and bootstraps them if this is their first start.
+/// Starts all nodes, and founds their cluster if this is their first start.
 fn start(cluster: &Cluster, service: &Service) -> Vec<Node> {
-    let arguments: &[&str] = if cluster.path("data-0").exists() { &[] } else { &["--bootstrap"] };
-    (0..service.nodes.len()).map(|id| cluster.start(id, arguments)).collect()
+    let start = if cluster.path("data-0").exists() { Cluster::start } else { Cluster::enroll };
+    (0..service.nodes.len()).map(|id| start(cluster, id, &[])).collect()
 }
 
 /// Returns the peak resident memory of a node, in MiB.

@@ -14,15 +14,15 @@ fn await_command(cluster: &Cluster, line: &str, code: i32, words: &str) {
 #[ignore = "slow"]
 fn commands_metrics_and_the_log_follow_an_outage() {
     let cluster = Cluster::new(3, "");
-    let [_first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [_first, second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
-    await_command(&cluster, "safe-to-stop --node 2", 0, "node 2 is safe to stop");
+    await_command(&cluster, "safe-to-stop --node 65", 0, "node 65 is safe to stop");
     await_command(&cluster, "safe-to-stop --node 9", 2, "the cluster has no node 9");
 
     third.stop();
     let line = format!("safe-to-stop --endpoint {}", cluster.endpoint(1));
-    cluster.expect(&line, 1, "node 1 must keep running");
-    await_command(&cluster, "status --check", 1, "degraded: there is no answer from node 2");
+    cluster.expect(&line, 1, "node 64 must keep running");
+    await_command(&cluster, "status --check", 1, "degraded: there is no answer from node 65");
     assert!(cluster.metric(0, "ringleader_cluster_groups_short_of_copies") > 0);
 
     second.stop();
@@ -36,7 +36,7 @@ fn commands_metrics_and_the_log_follow_an_outage() {
 #[test]
 fn a_joined_node_shows_its_id_and_why_its_drain_waits() {
     let mut cluster = Cluster::new(1, "");
-    let _founder = cluster.start(0, &["--bootstrap"]);
+    let _founder = cluster.enroll(0, &[]);
     let joined = cluster.configure_joining("");
     let _joined = cluster.start(joined, &["--join", &cluster.peer_address(0)]);
     cluster.expect(&format!("config check --config {joined}.toml"), 0, "\nid = 64\n");
@@ -64,13 +64,13 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
     };
     let _nodes = [0, 1, 2].map(|id| {
         set_disk(id, 1, 0);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+        cluster.enroll(id, &["--inject-faults", &format!("faults-{id}")])
     });
     cluster.create_table("songs");
     await_command(&cluster, "status --check", 0, "the cluster is healthy");
     let leader = || (0..3).find(|&id| cluster.status(id)["role"] == "leader");
     let hung = eventually(|| leader().ok_or("no leader".to_owned()));
-    let sound = (hung + 1) % 3;
+    let (sound, hung_id) = ((hung + 1) % 3, cluster.status(hung)["id"].take());
 
     set_disk(hung, 2, 12_000);
     let put = serde_json::json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
@@ -79,12 +79,12 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
         cluster.log(hung).contains("the disk hangs")
     });
     cluster.call(sound, "PutItem", &put);
-    assert_ne!(cluster.status(sound)["leader"], hung);
+    assert_ne!(cluster.status(sound)["leader"], hung_id);
     await_command(
         &cluster,
         "status --check",
         1,
-        &format!("the disk is slow or has stalled on node {hung}"),
+        &format!("the disk is slow or has stalled on node {hung_id}"),
     );
 
     cluster.apply_remedy(sound, &["disk_stalled"], "repair the disk", || set_disk(hung, 3, 0));
@@ -94,7 +94,7 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
 #[test]
 fn the_report_names_the_node_whose_audit_log_fails() {
     let cluster = Cluster::new(1, "");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     std::fs::write(cluster.path("data-0/audit"), "a file in place of the directory").unwrap();
     cluster.create_table("songs");
     await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
@@ -106,7 +106,7 @@ fn the_report_names_the_node_whose_audit_log_fails() {
 #[test]
 fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
     let cluster = Cluster::new(2, "copies = 3");
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let _nodes = [cluster.enroll(0, &[]), cluster.start(1, &[])];
     cluster.await_health(0, "because `copies` is 3 and the cluster has 2 nodes");
     let lower = || await_command(&cluster, "settings --set copies=2", 0, "");
     cluster.apply_remedy(0, &["short_of_copies"], "--set copies=N", lower);
@@ -117,12 +117,12 @@ fn two_nodes_are_healthy_once_copies_asks_for_no_more() {
 #[ignore = "slow"]
 fn a_check_compares_the_other_replicas_while_a_node_is_down() {
     let cluster = Cluster::new(3, "");
-    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.create_table("songs");
     await_command(&cluster, "status --check --credentials keys", 0, "the cluster is healthy");
-    await_command(&cluster, "safe-to-stop --node 2 --credentials keys", 0, "is safe to stop");
+    await_command(&cluster, "safe-to-stop --node 65 --credentials keys", 0, "is safe to stop");
     third.stop();
-    await_command(&cluster, "check", 3, "no answer from node 2, so only the others were compared");
+    await_command(&cluster, "check", 3, "no answer from node 65, so only the others were compared");
     let (_, said) = cluster.run(&format!("check --endpoint {}", cluster.endpoint(0)));
     assert!(said.contains(" rows read") && !said.contains("\n0 rows read"), "{said}");
 }

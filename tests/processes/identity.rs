@@ -5,11 +5,11 @@ use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::{Value, json};
 
 fn fresh(settings: &str) -> Cluster {
-    Cluster::new(3, settings)
+    Cluster::listed(3, settings)
 }
 
-fn bootstrap(cluster: &Cluster) -> [Node; 3] {
-    [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]))
+fn start_all(cluster: &Cluster) -> [Node; 3] {
+    [0, 1, 2].map(|id| cluster.start(id, &[]))
 }
 
 /// Waits until a node has stored its cluster id, and returns the id.
@@ -43,9 +43,9 @@ fn a_wrong_address_does_not_join_two_clusters() {
     }
     // Both clusters start at once, so the first connections are made before either cluster has an
     // id.
-    let _theirs = [0, 1].map(|id| theirs.start(id, &["--bootstrap"]));
+    let _theirs = [0, 1].map(|id| theirs.start(id, &[]));
     let verbose = "export RINGLEADER_LOG=warn,ringleader_node::peer::inbound=debug";
-    let _ours = [2, 1, 0].map(|id| ours.start_after(verbose, id, &["--bootstrap"]));
+    let _ours = [2, 1, 0].map(|id| ours.start_after(verbose, id, &[]));
     put(&theirs, "theirs");
     put(&ours, "ours");
     assert_eq!(items_at(&ours, 2), json!([{"id": {"S": "ours"}}]));
@@ -67,7 +67,7 @@ fn a_wrong_address_does_not_join_two_clusters() {
 #[ignore = "slow"]
 fn a_repair_copies_from_its_own_cluster_only() {
     let (ours, theirs) = (fresh(""), fresh(""));
-    let (_theirs, [_first, _second, last]) = (bootstrap(&theirs), bootstrap(&ours));
+    let (_theirs, [_first, _second, last]) = (start_all(&theirs), start_all(&ours));
     put(&theirs, "theirs");
     put(&ours, "ours");
     let [_, _, id] = [0, 1, 2].map(|node| (id_at(&theirs, node), id_at(&ours, node)).1);
@@ -93,7 +93,7 @@ fn a_repair_copies_from_its_own_cluster_only() {
 #[test]
 fn a_log_replica_learns_the_id_from_its_peers() {
     let cluster = fresh("log_replicas = [2]");
-    let _nodes = bootstrap(&cluster);
+    let _nodes = start_all(&cluster);
     assert_eq!(id_at(&cluster, 2), id_at(&cluster, 0));
 }
 
@@ -106,9 +106,9 @@ fn peers_and_repairs_must_have_the_secret() {
     cluster.expect("config check --config 0.toml", 2, "a secret has at least 16 bytes");
     std::fs::write(cluster.path("secret"), "the secret of this cluster\n").unwrap();
     std::fs::write(cluster.path("other"), "the secret of another cluster\n").unwrap();
-    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let _nodes = [0, 1].map(|id| cluster.start(id, &[]));
     put(&cluster, "ours");
-    let stranger = cluster.start(2, &["--bootstrap", "--peer-secret-file", "other"]);
+    let stranger = cluster.start(2, &["--peer-secret-file", "other"]);
     let refused = |node| cluster.log(node).contains("do not have the same peer secret");
     eventually(|| if refused(0) && refused(2) { Ok(()) } else { Err(cluster.log(2)) });
     assert_eq!(cluster.status(2)["last"], 0);
@@ -128,7 +128,7 @@ fn peers_and_repairs_must_have_the_secret() {
 fn a_node_that_requires_signatures_does_not_start_with_an_open_peer_port() {
     for setting in ["credentials = \"keys\"", "client_api = false"] {
         let cluster = fresh(setting);
-        std::fs::write(cluster.path("keys"), crate::members::KEYS).unwrap();
+        std::fs::write(cluster.path("keys"), crate::cluster::KEYS).unwrap();
         for command in ["config check", "serve"] {
             cluster.expect(
                 &format!("{command} --config 0.toml"),

@@ -69,7 +69,7 @@ fn only_one_whole_full_export_is_imported() {
     write(&cluster, "changes/manifest-summary.json", r#"{"exportType": "INCREMENTAL_EXPORT"}"#);
     write(&cluster, "bare/AWSDynamoDB/b/data/a", &item("a"));
     write(&cluster, "shared/AWSDynamoDB/data/a", "{}");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     for (number, (prefix, words)) in (0..).zip([
         ("two", "holds 2 exports"),
         ("bare/", "holds 2 exports"),
@@ -102,7 +102,7 @@ fn only_one_whole_full_export_is_imported() {
 fn every_item_of_a_line_counts_and_the_log_quotes_no_bad_one() {
     let cluster = Cluster::new(1, SETTINGS);
     fs::create_dir(cluster.path("lake")).unwrap();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     assert_eq!(import(&cluster, "empty", "")["ImportStatus"], "COMPLETED");
     let bad = json!({"Item": {"id": {"S": "b"}, "card": {"N": "planted"}}});
     write(&cluster, "rows", &format!("{}{bad}{}", item("a"), item("c")));

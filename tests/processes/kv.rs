@@ -1,7 +1,6 @@
 //! Dynamo mode on real processes: its API, its limits, outages, and nodes that join and leave.
 
-use crate::cluster::{Cluster, eventually};
-use crate::members::KEYS;
+use crate::cluster::{Cluster, KEYS, eventually};
 use ringleader_client::Outcome;
 use ringleader_client::kv::{KvClient, Options, Settings, Versions};
 use serde_json::Value;
@@ -78,7 +77,7 @@ fn plain() -> Options {
 fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
     let cluster = Cluster::new(1, crate::cluster::SIGNED);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let signed = |secret| {
         let Kv(runtime, client) = Kv::at(&cluster.endpoint(0));
         Kv(runtime, client.signing("A", secret, None, "local"))
@@ -146,7 +145,7 @@ fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
 #[ignore = "slow"]
 fn one_node_serves_alone_and_then_repairs_the_others() {
     let cluster = Cluster::new(3, &format!("{SETTINGS}kv_timeout_ms = 2000"));
-    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     let connect = || [0, 1, 2].map(|id| Kv::at(&cluster.endpoint(id)));
     let mut kv = connect();
     let mut settings = Settings::new("siblings", 3, 2, 2);
@@ -190,7 +189,7 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
 #[test]
 fn a_restarted_node_does_not_serve_a_table_that_was_replaced_while_it_was_down() {
     let cluster = Cluster::new(3, SETTINGS);
-    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     let (mut kv, settings) = (Kv::at(&cluster.endpoint(0)), Settings::new("siblings", 3, 1, 1));
     eventually(|| kv.create("carts", &settings));
     eventually(|| kv.put("carts", "key", "old", &plain().w(3)));
@@ -209,7 +208,7 @@ fn a_restarted_node_does_not_serve_a_table_that_was_replaced_while_it_was_down()
 #[test]
 fn a_repair_keeps_the_keys_that_have_no_other_copy() {
     let cluster = Cluster::new(3, SETTINGS);
-    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.enroll(id, &[])));
     let mut kv = Kv::at(&cluster.endpoint(0));
     eventually(|| kv.create("single", &Settings::new("siblings", 1, 1, 1)));
     kv.await_status(|it| it["nodes"].as_array().unwrap().len() == 3 && it["transferring"] == false);

@@ -15,7 +15,7 @@ fn single(settings: &str) -> Cluster {
 #[ignore = "slow"]
 fn idle_connections_take_no_descriptors_from_the_storage() {
     let cluster = single("");
-    let node = cluster.start_after("ulimit -n 256", 0, &["--bootstrap"]);
+    let node = cluster.enroll_after("ulimit -n 256", 0, &[]);
     let address = cluster.endpoint(0);
     let mut idle: Vec<_> = (0..300).map(|_| TcpStream::connect(&address).unwrap()).collect();
     // An idle connection must not escape eviction by sending the first byte of either protocol.
@@ -37,7 +37,7 @@ fn idle_connections_take_no_descriptors_from_the_storage() {
 #[test]
 fn a_low_soft_limit_is_raised() {
     let cluster = single("");
-    cluster.start_after("ulimit -Sn 64", 0, &["--bootstrap"]).stop();
+    cluster.enroll_after("ulimit -Sn 64", 0, &[]).stop();
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn files_are_private_whatever_the_umask() {
         path.read_dir().into_iter().flatten().for_each(|entry| check(&entry.unwrap().path()));
     }
     let cluster = single("");
-    let node = cluster.start_after("umask 000", 0, &["--bootstrap"]);
+    let node = cluster.enroll_after("umask 000", 0, &[]);
     cluster.create_table("songs");
     node.stop();
     check(&cluster.path("data-0"));
@@ -59,7 +59,7 @@ fn addresses_may_be_host_names() {
     let cluster = single("");
     cluster.edit(0, "127.0.0.1", "localhost");
     cluster.expect("config check --config 0.toml", 0, "api_address = \"localhost:");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("songs");
 }
 
@@ -67,7 +67,7 @@ fn addresses_may_be_host_names() {
 fn a_node_on_all_addresses_advertises_the_one_that_its_client_used() {
     let cluster = single("");
     cluster.edit(0, "api_address = \"127.0.0.1", "api_address = \"0.0.0.0");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let described = cluster.call(0, "DescribeEndpoints", &json!({}));
     assert_eq!(described["Endpoints"][0]["Address"], "localhost");
 }

@@ -25,7 +25,6 @@ mod imports;
 mod kv;
 mod local;
 mod machine;
-mod members;
 mod next_start;
 mod rebuild;
 mod recovery;

@@ -13,6 +13,9 @@ encryption_key_file = "master"
 peer_tls = { certificate = "it-node.pem", key = "it-node.key", authority = "it.pem" }
 election_timeout_ms = 1000"#;
 
+/// The id of the third node.
+const THIRD: usize = 65;
+
 fn safe_to_stop(cluster: &Cluster, node: usize) -> String {
     format!("safe-to-stop --endpoint {} --node {node}", cluster.endpoint(0))
 }
@@ -51,11 +54,11 @@ fn every_file_that_a_start_reads_is_checked() {
     for name in ["it", "other"] {
         issue(&cluster, name, |_| ());
     }
-    let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
-    await_remedy(&cluster, 2);
+    let _nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
+    await_remedy(&cluster, THIRD);
     let read = |name| fs::read_to_string(cluster.path(name)).unwrap();
     for (file, text, words) in [
-        ("2.toml", format!("typo = 1\n{}", read("2.toml")), "node 2 (configuration 2.toml"),
+        ("2.toml", format!("typo = 1\n{}", read("2.toml")), "node 65 (configuration 2.toml"),
         ("2.toml", read("2.toml").replace("data-2", "elsewhere"), "node.toml is missing"),
         // These files are valid by themselves. Only a connection to the peers shows that they are
         // wrong.
@@ -69,9 +72,9 @@ fn every_file_that_a_start_reads_is_checked() {
     ] {
         let before = read(file);
         write(file, &text);
-        await_obstacle(&cluster, 2, words);
+        await_obstacle(&cluster, THIRD, words);
         cluster.apply_remedy(0, &["next_start"], "while the nodes run", || write(file, &before));
-        await_remedy(&cluster, 2);
+        await_remedy(&cluster, THIRD);
     }
 }
 
@@ -105,15 +108,15 @@ fn an_intermediate_certificate_is_reported_before_and_after_it_expires() {
     let cluster = Cluster::new(3, FILES.split_once("\"master\"\n").unwrap().1);
     let renew = authority(&cluster);
     renew(86_400);
-    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.await_health(0, "intermediate certificate 2 expires on");
     cluster.await_health(0, r#""status":"healthy""#);
     cluster.apply_remedy(0, &["certificate_expiring"], "replace the files", || renew(365 * 86_400));
     renew(2);
-    await_obstacle(&cluster, 2, "intermediate certificate 2 expired on");
+    await_obstacle(&cluster, THIRD, "intermediate certificate 2 expired on");
     renew(365 * 86_400);
-    await_remedy(&cluster, 2);
+    await_remedy(&cluster, THIRD);
     third.stop();
     let _third = cluster.start(2, &[]);
-    await_remedy(&cluster, 2);
+    await_remedy(&cluster, THIRD);
 }

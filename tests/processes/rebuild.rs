@@ -29,7 +29,7 @@ fn counters(cluster: &Cluster) -> Vec<(String, String)> {
 #[test]
 fn a_lost_store_is_rebuilt_from_the_log() {
     let cluster = Cluster::new(1, "engine = \"lsm\"");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     cluster.create_table("counters");
     // The start of the control plane flushes the store, which must not trim the log.
     eventually(|| cluster.route(0, "GET /ringleader/partitions"));

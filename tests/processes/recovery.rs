@@ -1,7 +1,6 @@
 //! `ringleader recover` on real processes.
 
-use crate::cluster::{Cluster, eventually, until};
-use crate::members::KEYS;
+use crate::cluster::{Cluster, KEYS, eventually, until};
 use serde_json::{Value, json};
 
 const TABLES: [(&str, usize); 2] = [("small", 2), ("large", 24)];
@@ -29,7 +28,7 @@ fn contents(cluster: &Cluster, extra: usize) -> Vec<Value> {
 #[test]
 fn the_last_of_three_nodes_returns_everything_that_it_had() {
     let cluster = Cluster::new(3, "election_timeout_ms = 500\nsplit_bytes = 4096");
-    let mut nodes: Vec<_> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
+    let mut nodes: Vec<_> = (0..3).map(|id| cluster.enroll(id, &[])).collect();
     let key = |name| json!([{"AttributeName": name, "KeyType": "HASH"}]);
     let attributes = ["id", "tag"].map(|it| json!({"AttributeName": it, "AttributeType": "S"}));
     let index = json!({"IndexName": "tags", "KeySchema": key("tag"), "Projection": {"ProjectionType": "ALL"}});
@@ -59,10 +58,10 @@ fn the_last_of_three_nodes_returns_everything_that_it_had() {
     cluster.expect(&recover("--lost 0 --yes"), 2, "node 0 is named as lost, but still answers");
     nodes.truncate(1);
     std::fs::remove_dir_all(cluster.path("data-2")).unwrap();
-    cluster.expect(&recover("--lost 1 --yes"), 2, "node 2 does not answer");
-    cluster.expect(&recover("--lost 1,2"), 2, "not confirmed");
-    cluster.expect(&recover("--lost 1,2 --dry-run"), 0, "the control plane");
-    cluster.expect(&recover("--lost 1,2 --yes"), 0, "The cluster has recovered");
+    cluster.expect(&recover("--lost 64 --yes"), 2, "node 65 does not answer");
+    cluster.expect(&recover("--lost 64,65"), 2, "not confirmed");
+    cluster.expect(&recover("--lost 64,65 --dry-run"), 0, "the control plane");
+    cluster.expect(&recover("--lost 64,65 --yes"), 0, "The cluster has recovered");
 
     assert_eq!(contents(&cluster, 0), before);
     assert!(
@@ -74,8 +73,8 @@ fn the_last_of_three_nodes_returns_everything_that_it_had() {
     }
     contents(&cluster, 1);
     cluster.expect("repair --config 1.toml", 4, "this node is fenced");
-    let cancel = format!("drain --cancel --node 1 --endpoint {}", cluster.endpoint(0));
-    until(|| cluster.run(&cancel).1.contains("node 1 is fenced"));
+    let cancel = format!("drain --cancel --node 64 --endpoint {}", cluster.endpoint(0));
+    until(|| cluster.run(&cancel).1.contains("node 64 is fenced"));
     nodes.remove(0).stop();
     cluster.expect("serve --config 1.toml", 4, "this node is fenced");
 }
@@ -84,7 +83,7 @@ fn the_last_of_three_nodes_returns_everything_that_it_had() {
 fn a_recovery_needs_a_signature() {
     let cluster = Cluster::new(1, crate::cluster::SIGNED);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     for line in ["POST /ringleader/recover?lost=1&confirm", "GET /ringleader/recover"] {
         assert!(cluster.text(0, line).starts_with("HTTP/1.1 403"));
     }

@@ -55,7 +55,7 @@ pub(crate) fn replica(region: &Cluster) -> Value {
 /// Starts two regions with a table that contained the item `old` before it became global.
 pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
     let both = configure("http", "");
-    let nodes = both.each_ref().map(|it| it.start(0, &["--bootstrap"]));
+    let nodes = both.each_ref().map(|it| it.enroll(0, &[]));
     replicate_songs(&both[0]);
     (both, nodes)
 }
@@ -64,8 +64,7 @@ pub(crate) fn start() -> ([Cluster; 2], [Node; 2]) {
 /// in the result.
 pub(crate) fn start_with_three() -> ([Cluster; 2], [Node; 4]) {
     let both = configure_sized(3, "http", "election_timeout_ms = 1000");
-    let nodes =
-        [(0, 0), (0, 1), (0, 2), (1, 0)].map(|(it, id)| both[it].start(id, &["--bootstrap"]));
+    let nodes = [(0, 0), (0, 1), (0, 2), (1, 0)].map(|(it, id)| both[it].enroll(id, &[]));
     replicate_songs(&both[0]);
     (both, nodes)
 }
@@ -202,9 +201,9 @@ fn a_link_needs_a_trusted_certificate_and_the_same_secret() {
             issue(region, "own", |_| ());
             fs::copy(east.path("own.pem"), region.path("trusted.pem")).unwrap();
         }
-        west.start(0, &["--bootstrap"])
+        west.enroll(0, &[])
     };
-    let node = east.start(0, &["--bootstrap"]);
+    let node = east.enroll(0, &[]);
     call(&east, "CreateTable", &crate::dev::TABLE.parse().unwrap(), "ResourceInUse");
     call(&east, "UpdateTable", &update("Create"), "invalid peer certificate");
     node.stop();
@@ -260,10 +259,10 @@ fn the_authority_and_the_secret_between_regions_change_without_a_restart() {
         }
     };
     renew("a");
-    let _east = east.start(0, &["--bootstrap"]);
+    let _east = east.enroll(0, &[]);
     // The west starts with new keys, which the east can get only by rereading its files.
     renew("b");
-    let _west = west.start(0, &["--bootstrap"]);
+    let _west = west.enroll(0, &[]);
     let (runtime, trusted) = (
         Builder::new_current_thread().enable_all().build().unwrap(),
         fs::read(east.path("it.pem")).unwrap(),
@@ -293,7 +292,7 @@ fn the_authority_and_the_secret_between_regions_change_without_a_restart() {
 #[test]
 fn an_evacuated_region_is_not_ready_for_clients() {
     let [east, _west] = configure("http", "");
-    let _node = east.start(0, &["--bootstrap"]);
+    let _node = east.enroll(0, &[]);
     let is_ready = |query| east.text(0, &format!("GET /readyz{query}")).starts_with("HTTP/1.1 200");
     until(|| is_ready(""));
     for (action, expected) in [("evacuate", false), ("restore", true)] {

@@ -7,6 +7,7 @@
 mod backups;
 mod counts;
 mod global;
+mod listed;
 mod partitioned;
 mod recovered;
 
@@ -154,7 +155,7 @@ fn write_more(cluster: &Cluster, reads: &mut [Read]) {
 
 fn opens_with_everything(fixture: &str, engine: &str) {
     let (directory, Recorded { settings, unix_s, transactions, mut reads, .. }) = unpack(fixture);
-    let cluster = Cluster::in_directory(directory, 4, &settings);
+    let cluster = Cluster::listed_in(directory, 4, &settings);
     let nodes = start_at(&cluster, unix_s + 120, &["--engine", engine]);
     compare(&cluster, &reads);
     assert!(cluster.path(format!("data-0/store.{engine}")).exists());
@@ -214,7 +215,7 @@ fn version_3_with_four_groups_opens_with_everything() {
 #[test]
 fn a_majority_of_version_1_serves_at_level_8_and_the_last_member_catches_up() {
     let (directory, Recorded { settings, unix_s, reads, .. }) = unpack("v1-groups-4");
-    let cluster = Cluster::in_directory(directory, 4, &settings);
+    let cluster = Cluster::listed_in(directory, 4, &settings);
     set_clocks(&cluster, unix_s + 120);
     let start = |id| cluster.start(id, &["--inject-faults", "clock.toml"]);
     // Older releases must refuse the directory before it can hold an entry that they cannot apply.

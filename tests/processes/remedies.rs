@@ -5,9 +5,9 @@ use crate::cluster::{Cluster, Node, eventually, until};
 use crate::space::set_capacity;
 use serde_json::json;
 
-/// Bootstraps three nodes, and creates a Dynamo mode table.
+/// Founds a cluster of three nodes, and creates a Dynamo mode table.
 fn founders(cluster: &Cluster) -> [Node; 3] {
-    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     eventually(|| cluster.route(0, "PUT /kv/carts"));
     cluster.await_health(0, "\"healthy\"");
     nodes
@@ -62,7 +62,7 @@ fn a_new_node_takes_over_from_a_dead_one() {
 fn a_larger_disk_is_not_low() {
     let cluster = Cluster::new(1, "disk_reserve_bytes = 500000000");
     set_capacity(&cluster, 0, 900_000_000);
-    let _node = cluster.start(0, &["--bootstrap", "--inject-faults", "faults-0"]);
+    let _node = cluster.enroll(0, &["--inject-faults", "faults-0"]);
     cluster
         .apply_remedy(0, &["disk_low"], "enlarge the disk", || set_capacity(&cluster, 0, 1 << 31));
 }
@@ -82,7 +82,7 @@ fn await_restorable(cluster: &Cluster) {
 #[ignore = "slow"]
 fn an_archive_that_is_back_has_a_gap_until_recovery_begins_again() {
     let cluster = Cluster::new(1, "archive = \"archive\"\narchive_backlog_bytes = 2000");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("songs");
     set_recovery(&cluster, true);
     await_restorable(&cluster);
@@ -110,22 +110,22 @@ fn a_restart_after_the_other_cluster_is_gone_ends_the_warning_about_a_shared_one
     let folder = tempfile::tempdir().unwrap();
     let shared = format!("archive = {:?}", folder.path().to_str().unwrap());
     let [first, second] = [(); 2].map(|()| Cluster::new(1, &shared));
-    let start = |cluster: &Cluster, arguments| {
-        let node = cluster.start(0, arguments);
+    let start = |cluster: &Cluster, how: fn(&Cluster, usize, &[&str]) -> Node| {
+        let node = how(cluster, 0, &[]);
         cluster.create_table("songs");
         set_recovery(cluster, true);
         await_restorable(cluster);
         node
     };
-    start(&first, &["--bootstrap"]).stop();
-    let node = start(&second, &["--bootstrap"]);
+    start(&first, Cluster::enroll).stop();
+    let node = start(&second, Cluster::enroll);
     let _node = second.apply_remedy(
         0,
         &["archive_shared"],
         "if the other cluster is gone, restart",
         || {
             node.stop();
-            start(&second, &[])
+            start(&second, Cluster::start)
         },
     );
 }
@@ -135,7 +135,7 @@ fn a_restart_after_the_other_cluster_is_gone_ends_the_warning_about_a_shared_one
 fn a_recovered_cluster_rebuilds_once_its_other_region_runs() {
     let ([east, west], [_first, second, third, other]) = crate::regions::start_with_three();
     drop((other, second, third));
-    let recover = format!("recover --yes --lost 1,2 --endpoint {}", east.endpoint(0));
+    let recover = format!("recover --yes --lost 64,65 --endpoint {}", east.endpoint(0));
     until(|| east.run(&recover).1.contains("has recovered"));
     let _other =
         east.apply_remedy(0, &["rebuilding"], "regions that are down", || west.start(0, &[]));

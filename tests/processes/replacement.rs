@@ -1,36 +1,17 @@
-//! Tests that logs stay short under load, and the three ways to deal with a node that has lost its
-//! disk: replace it with a new node that gets a snapshot, repair it, or put a log replica in its
-//! place.
+//! Tests that logs stay short under load, how a node that has lost its disk is replaced or repaired,
+//! and log replicas.
 
-use crate::cluster::{Cluster, Node, until};
+use crate::cluster::{Cluster, Node, eventually, until};
 use ringleader_client::Outcome;
 use rustix::process::{Signal, kill_process};
 use serde_json::json;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// Configures four nodes that list each other as peers. The first three are the initial members.
-fn three_of_four(settings: &str) -> Cluster {
-    Cluster::new(4, &format!("members = [0, 1, 2]\ncheckpoint_bytes = 1048576\n{settings}"))
-}
+const SETTINGS: &str = "checkpoint_bytes = 1048576";
 
 fn stop(node: &mut Option<Node>) {
     node.take().unwrap().stop();
-}
-
-/// Repeats a membership change until it is done.
-fn change(cluster: &Cluster, change: &str, id: usize) {
-    let endpoints = [0, 1, 2].map(|id| format!("--endpoint {}", cluster.endpoint(id))).join(" ");
-    // The deadline is long, because a new member must first receive 100 MB.
-    let deadline = Instant::now() + Duration::from_mins(3);
-    while Instant::now() < deadline {
-        let (_, said) = cluster.run(&format!("members {change} {id} {endpoints}"));
-        if said.starts_with("done") {
-            return;
-        }
-        assert!(said.starts_with("ringleader: "), "{said}");
-    }
-    panic!("{change} {id} does not get done");
 }
 
 fn put(cluster: &Cluster, node: usize, key: usize, fill: usize) {
@@ -44,10 +25,6 @@ fn holds(cluster: &Cluster, node: usize, key: usize) -> bool {
     cluster.ask(node, "GetItem", &get).is_ok_and(|it| it.get("Item").is_some())
 }
 
-fn forget_log_replicas(cluster: &Cluster, id: usize) {
-    cluster.edit(id, "log_replicas", "# log_replicas");
-}
-
 fn segments(cluster: &Cluster, id: usize) -> usize {
     let files = std::fs::read_dir(cluster.path(format!("data-{id}/log"))).unwrap().flatten();
     files.filter(|file| file.path().extension().is_some_and(|it| it == "wal")).count()
@@ -56,8 +33,9 @@ fn segments(cluster: &Cluster, id: usize) -> usize {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
-    let cluster = three_of_four("");
-    let mut nodes: Vec<Node> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
+    let mut cluster = Cluster::new(3, SETTINGS);
+    let spare = cluster.configure_joining(SETTINGS);
+    let mut nodes: Vec<Node> = (0..3).map(|id| cluster.enroll(id, &[])).collect();
     cluster.create_table("songs");
     // Write about 100 MB of log, which would fill six segments of 16 MiB if none were deleted.
     let count = 340;
@@ -73,15 +51,15 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     nodes.pop().unwrap().stop();
     std::fs::remove_dir_all(cluster.path("data-2")).unwrap();
     put(&cluster, 0, count, 10);
-    // Until it is added, the new node only waits and starts no election.
-    nodes.push(cluster.start(3, &["--bootstrap"]));
-    assert_eq!(cluster.status(3)["term"], 0);
-    change(&cluster, "--add", 3);
-    change(&cluster, "--remove", 2);
+    let join = ["--join", &cluster.peer_address(0)];
+    nodes.push(cluster.start(spare, &join));
+    let drain = format!("drain --node 65 --endpoint {}", cluster.endpoint(0));
+    until(|| cluster.run(&drain).0 == 0);
     put(&cluster, 1, count + 1, 10);
     until(|| holds(&cluster, 3, count + 1) && holds(&cluster, 3, count));
-    let status = cluster.status(3);
-    assert_eq!(status["members"], json!([0, 1, 3]));
+    let mut status = cluster.status(3);
+    status["members"].as_array_mut().unwrap().sort_by_key(serde_json::Value::as_u64);
+    assert_eq!(status["members"], json!([0, 64, 66]));
     let start = status["log_start"].as_u64().unwrap();
     assert!(start > count as u64 / 2, "its log begins with a state, after {start}");
     assert!((0..count).step_by(17).all(|key| holds(&cluster, 3, key)), "the state is there");
@@ -91,16 +69,14 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     nodes.remove(0).stop();
     put(&cluster, 3, count + 2, 10);
     assert!(cluster.call(1, "ListTables", &json!({})).to_string().contains("songs"));
-    // The node that lost its disk must refuse to start.
-    cluster.expect("serve --config 2.toml", 4, "there is no store");
 }
 
 #[test]
 #[ignore = "slow"]
 fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
-    let cluster = three_of_four("groups = 2");
+    let cluster = Cluster::listed(3, &format!("{SETTINGS}\ngroups = 2"));
     let data = |name: &str| cluster.path(name);
-    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &[])));
     cluster.create_table("songs");
     // Write enough data for a snapshot of several parts.
     for key in 0..10 {
@@ -143,8 +119,8 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
 #[test]
 #[ignore = "slow"]
 fn a_node_that_was_down_pulls_from_a_log_replica_what_no_other_node_has() {
-    let cluster = three_of_four("log_replicas = [2]");
-    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    let cluster = Cluster::listed(3, &format!("{SETTINGS}\nlog_replicas = [2]"));
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &[])));
     cluster.create_table_at(2, "songs");
     while cluster.status(2)["log_start"] == 0 {
         put(&cluster, 2, 0, 300_000);
@@ -171,41 +147,40 @@ fn a_node_that_was_down_pulls_from_a_log_replica_what_no_other_node_has() {
     let bytes: u64 = files.iter().map(|it| it.metadata().unwrap().len()).sum();
     assert!((1..4 << 20).contains(&bytes), "{bytes} bytes");
     stop(&mut nodes[2]);
-    forget_log_replicas(&cluster, 2);
+    cluster.edit(2, "log_replicas", "# log_replicas");
     cluster.expect("serve --config 2.toml", 2, "with log_replicas [2], the configuration says");
 }
 
 #[test]
-fn a_log_replica_takes_the_place_of_a_node_that_is_gone() {
-    let cluster = three_of_four("log_replicas = [3]");
-    let mut nodes = [0, 1, 2, 3].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+fn a_small_third_node_holds_the_log_replicas_of_a_new_cluster() {
+    let cluster = Cluster::new(3, "log_copies = 1\njoin_timeout = 0");
+    let seeds = [0, 1, 2].map(|id| cluster.peer_address(id)).join(",");
+    let mut nodes = std::thread::scope(|scope| {
+        let (cluster, seeds) = (&cluster, &seeds);
+        let starts = [(0, "100"), (1, "100"), (2, "0")].map(|(id, weight)| {
+            scope.spawn(move || cluster.start(id, &["--join", seeds, "--weight", weight]))
+        });
+        cluster.expect(&format!("init --join {seeds}"), 0, "founded");
+        starts.map(|it| Some(it.join().unwrap()))
+    });
+    cluster.await_copies();
     cluster.create_table("songs");
-    while (0..2).any(|id| cluster.status(id)["log_start"] == 0) {
-        put(&cluster, 0, 0, 300_000);
-    }
-    stop(&mut nodes[2]);
-    change(&cluster, "--add", 3);
-    change(&cluster, "--remove", 2);
+    let small = cluster.status(2)["id"].take();
+    eventually(|| {
+        let logs = cluster.status(0)["log_replicas"].take();
+        (logs == json!([small])).then_some(()).ok_or(logs.to_string())
+    });
+    // The log replica counts toward the majority.
     stop(&mut nodes[0]);
-    put(&cluster, 3, 1, 10);
-    let line = format!("status --endpoint {}", cluster.endpoint(3));
-    cluster.expect(&line, 0, "leader 1, members [0,1,3] (log only: [3])");
-}
-
-#[test]
-fn a_node_that_is_added_as_another_kind_says_so_and_can_be_removed() {
-    let cluster = three_of_four("log_replicas = [3]");
-    (0..3).for_each(|id| forget_log_replicas(&cluster, id));
-    let _nodes = [0, 1, 3].map(|id| cluster.start(id, &["--bootstrap"]));
-    change(&cluster, "--add", 3);
-    until(|| cluster.text(3, "GET /readyz").contains("the other kind"));
-    change(&cluster, "--remove", 3);
+    put(&cluster, 2, 1, 10);
+    until(|| holds(&cluster, 1, 1));
+    assert_eq!(cluster.status(2)["applied"], 0);
 }
 
 #[tokio::test]
 async fn a_client_leaves_a_leader_that_is_frozen() {
-    let cluster = three_of_four("");
-    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let cluster = Cluster::new(3, SETTINGS);
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.create_table("songs");
     let addresses = (0..3).map(|id| cluster.address(id));
     // This deadline is shorter than the time that the client would normally wait for a single node.
@@ -235,7 +210,7 @@ fn flip_a_bit(segment: &Path) {
 fn a_repair_finds_its_peers_in_the_old_store_and_leaves_its_files_to_their_owner() {
     use std::os::unix::fs::{MetadataExt as _, chown};
     let mut cluster = Cluster::new(1, "");
-    let _founder = cluster.start(0, &["--bootstrap"]);
+    let _founder = cluster.enroll(0, &[]);
     let seed = cluster.peer_address(0);
     let joined = cluster.configure_joining(&format!("join = '{seed}'\nweight = 0"));
     let node = cluster.start(joined, &[]);

@@ -30,7 +30,7 @@ pub(crate) fn archive_all(cluster: &Cluster) -> String {
 #[test]
 fn a_copy_of_a_running_node_does_not_start_but_a_moved_node_does() {
     let mut cluster = Cluster::new(1, "");
-    let _founder = cluster.start(0, &["--bootstrap"]);
+    let _founder = cluster.enroll(0, &[]);
     let join = format!("join = '{}'", cluster.peer_address(0));
     let [original, copy] = [(); 2].map(|()| cluster.configure_joining(&join));
     let node = cluster.start(original, &[]);
@@ -55,8 +55,8 @@ fn a_copy_of_a_running_node_does_not_start_but_a_moved_node_does() {
 #[test]
 #[ignore = "slow"]
 fn a_recovery_can_use_a_store_that_was_set_aside() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 500");
-    let [first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let cluster = Cluster::listed(3, "election_timeout_ms = 500");
+    let [first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &[]));
     cluster.create_table("songs");
     cluster.call(0, "PutItem", &song("only in the old store"));
     eventually(|| cluster.route(0, "GET /ringleader/safe-to-stop"));
@@ -72,11 +72,11 @@ fn a_recovery_can_use_a_store_that_was_set_aside() {
     let recover = |flag| format!("recover --lost 1,2 {flag} --endpoint {}", cluster.endpoint(0));
     let node = cluster.start(0, &[]);
     cluster.expect(&recover("--dry-run"), 0, "recover --config FILE --use-store damaged-1");
-    cluster.expect("repair --config 0.toml --use-store damaged-1", 2, "stop the node first");
+    cluster.expect("recover --config 0.toml --use-store damaged-1", 2, "stop the node first");
     node.stop();
     for name in ["damaged-2", "..", "log", "../data-1"] {
         cluster.expect(
-            &format!("repair --config 0.toml --use-store {name}"),
+            &format!("recover --config 0.toml --use-store {name}"),
             2,
             "those are: damaged-1",
         );
@@ -95,8 +95,8 @@ fn a_recovery_can_use_a_store_that_was_set_aside() {
 #[test]
 #[ignore = "slow"]
 fn a_recovery_makes_a_running_leader_send_an_outdated_store_what_it_lacks() {
-    let cluster = Cluster::new(3, "election_timeout_ms = 500");
-    let [first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let cluster = Cluster::listed(3, "election_timeout_ms = 500");
+    let [first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &[]));
     cluster.create_table("songs");
     let restart = |node: Node, between: &dyn Fn()| {
         eventually(|| cluster.route(0, "GET /ringleader/safe-to-stop?node=2"));
@@ -114,7 +114,7 @@ fn a_recovery_makes_a_running_leader_send_an_outdated_store_what_it_lacks() {
     });
     cluster.call(0, "PutItem", &song("later"));
     let _third = restart(third, &|| {
-        cluster.expect("repair --config 2.toml --use-store damaged-1", 0, "damaged-2");
+        cluster.expect("recover --config 2.toml --use-store damaged-1", 0, "damaged-2");
     });
     cluster.await_health(0, "store_kept");
     cluster.expect(
@@ -135,7 +135,7 @@ fn a_recovery_makes_a_running_leader_send_an_outdated_store_what_it_lacks() {
 #[ignore = "slow"]
 fn an_archive_keeps_the_writes_that_its_cluster_has_lost() {
     let cluster = Cluster::new(1, "archive = 'archive'");
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     cluster.create_table("songs");
     protect(&cluster, true);
     archive_all(&cluster);
@@ -171,7 +171,7 @@ fn a_restore_does_not_choose_between_two_clusters() {
     let writers = [(); 2].map(|()| Cluster::new(1, &settings));
     let mut ids = Vec::new();
     for (count, writer) in (1..).zip(&writers) {
-        let _node = writer.start(0, &["--bootstrap"]);
+        let _node = writer.enroll(0, &[]);
         writer.create_table("songs");
         (0..count).for_each(|it: u8| drop(writer.call(0, "PutItem", &song(&it.to_string()))));
         protect(writer, true);
@@ -179,7 +179,7 @@ fn a_restore_does_not_choose_between_two_clusters() {
         ids.push(writer.status(0)["cluster"].as_str().unwrap().to_owned());
         assert_eq!(writer.log(0).contains("has written to the same archive"), count == 2);
     }
-    let _node = target.start(0, &["--bootstrap"]);
+    let _node = target.enroll(0, &[]);
     let restore = format!("backup restore --archive archive --endpoint {}", target.endpoint(0));
     target.expect("backup list --archive archive", 0, &ids[0]);
     target.expect(&restore, 1, "both have this table; choose one with --cluster");
@@ -200,7 +200,7 @@ fn a_region_that_goes_back_gets_all_writes_again_and_an_empty_one_dissolves_noth
     drop(second);
 
     std::fs::remove_dir_all(west.path("data-0")).unwrap();
-    let empty = west.start(0, &["--bootstrap"]);
+    let empty = west.enroll(0, &[]);
     east.call(0, "PutItem", &song("meanwhile"));
     let _second = east.apply_remedy(0, &["replica_lost"], "data back", || {
         drop(empty);

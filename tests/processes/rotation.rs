@@ -84,7 +84,7 @@ fn every_key_of_a_node_and_a_router_rotates_under_load() {
     );
     fs::write(cluster.path("router.toml"), FILES).unwrap();
     let verbose = "export RINGLEADER_LOG=info";
-    let node = cluster.start_after(verbose, 0, &["--bootstrap"]);
+    let node = cluster.enroll_after(verbose, 0, &[]);
     let setup = format!("{verbose} && set -- \"$@\" --config router.toml");
     let (router, _router) = cluster.start_router_after(&setup, &cluster.peer_address(0));
     let (cluster, both) = (&cluster, &both);
@@ -169,7 +169,7 @@ fn metrics_show_the_certificate_in_use_and_a_refused_one() {
     let files = r#"certificate = "it-node.pem", key = "it-node.key", authority = "it.pem""#;
     let cluster = Cluster::new(1, &format!("peer_tls = {{ {files} }}"));
     issue(&cluster, "it", |it| it.not_after = rcgen::date_time_ymd(2049, 1, 1));
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let expiry = || cluster.metric(0, "ringleader_certificate_expiry_seconds");
     assert_eq!(expiry(), 2_493_072_000);
     issue(&cluster, "it", |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1));

@@ -41,7 +41,7 @@ impl Drop for Stop<'_> {
 fn no_request_fails_or_counts_twice_while_a_table_splits_and_nodes_restart_and_die() {
     let settings = "split_bytes = 12000\nelection_timeout_ms = 1000\ngroups = 2";
     let mut cluster = Cluster::new(3, settings);
-    let mut nodes: Vec<_> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
+    let mut nodes: Vec<_> = (0..3).map(|id| cluster.enroll(id, &[])).collect();
     cluster.create_table("counters");
     let (router, process) = cluster.start_router(&cluster.peer_address(0));
     let (cluster, done, stop) = (&cluster, &AtomicU64::new(0), &AtomicBool::new(false));
@@ -92,7 +92,7 @@ fn a_router_says_why_it_does_not_start() {
     let keys = "[a]\naws_access_key_id=A\naws_secret_access_key=s\n";
     std::fs::write(cluster.path("keys"), keys).unwrap();
     std::fs::write(cluster.path("router.toml"), "data_dir = \"data\"").unwrap();
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     let join = format!("router --peer-secret-file peer.secret --join {}", cluster.peer_address(0));
     cluster.expect("router --api-address 127.0.0.1:0", 2, "join: name the peer address");
     cluster.expect(&join, 2, "api_address: it is missing");

@@ -1,6 +1,6 @@
 //! The control plane in real processes: tables split, and nodes join, drain, die and lose their disks.
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, KEYS, Node, SIGNED, eventually};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ fn item(number: usize) -> Value {
     json!({"id": {"S": format!("song-{number}")}, "text": {"S": "x".repeat(400)}})
 }
 
-/// Starts three nodes in three zones, with a table of at least four partitions.
+/// Starts three listed members in three zones, with a table of at least four partitions.
 fn split_cluster() -> (Cluster, Vec<Node>) {
-    let cluster = Cluster::new(3, SETTINGS);
-    let start = |(id, zone)| cluster.start(id, &["--bootstrap", "--zone", zone]);
+    let cluster = Cluster::listed(3, SETTINGS);
+    let start = |(id, zone)| cluster.start(id, &["--zone", zone]);
     let nodes = ["a", "b", "c"].into_iter().enumerate().map(start).collect();
     cluster.create_table("songs");
     let at_home = partitions_when(&cluster, 0, |all| {
@@ -77,7 +77,7 @@ fn assert_items(cluster: &Cluster, at: usize) {
 #[ignore = "slow"]
 fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
     let cluster = Cluster::new(1, "split_load = 5");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("songs");
     cluster.create_table("hot");
     let mut requests = 0;
@@ -192,8 +192,8 @@ fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane()
 
 #[test]
 fn a_wrong_join_is_refused_with_its_cause() {
-    let mut cluster = Cluster::new(1, "");
-    cluster.start(0, &["--bootstrap"]).stop();
+    let mut cluster = Cluster::listed(1, "");
+    cluster.start(0, &[]).stop();
     let place = cluster.configure_joining("");
     let (seed, own) = (cluster.endpoint(0), cluster.endpoint(place));
     for (arguments, cause) in [
@@ -208,4 +208,19 @@ fn a_wrong_join_is_refused_with_its_cause() {
     ] {
         cluster.expect(&format!("serve --config 1.toml {arguments}"), 2, cause);
     }
+}
+
+#[test]
+fn with_credentials_a_drain_must_be_signed() {
+    let cluster = Cluster::new(1, &format!("{SIGNED}region = 'eu-west-3'"));
+    std::fs::write(cluster.path("keys"), KEYS).unwrap();
+    std::fs::write(cluster.path("wrong"), KEYS.replace("right", "wrong")).unwrap();
+    let _node = cluster.enroll(0, &[]);
+    let drain = |flags| format!("drain --node 9 --endpoint {}{flags}", cluster.endpoint(0));
+    eventually(|| {
+        let (_, said) = cluster.run(&drain(" --credentials keys"));
+        said.contains("the cluster has no node 9").then_some(()).ok_or(said)
+    });
+    cluster.expect(&drain(""), 2, "take only signed requests");
+    cluster.expect(&drain(" --credentials wrong"), 2, "InvalidSignature");
 }

@@ -40,9 +40,9 @@ fn read(cluster: &Cluster, id: usize, token: &mut String, key: &str) -> Value {
 #[test]
 fn a_session_reads_its_writes_at_a_replica_that_lags_and_after_a_failover() {
     let cluster = Cluster::new(3, "");
-    let [first, _second] = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let [first, _second] = [0, 1].map(|id| cluster.enroll(id, &[]));
     std::fs::write(cluster.path("slow"), "number = 1\n[disk]\nsync_delay_ms = 100\n").unwrap();
-    let _third = cluster.start(2, &["--bootstrap", "--inject-faults", "slow"]);
+    let _third = cluster.enroll(2, &["--inject-faults", "slow"]);
     cluster.create_table("items");
     let (token, mut step, mut stale_reads) = (&mut "new".to_owned(), 0, 0);
     let mut write_and_read = |writer| {
@@ -64,7 +64,7 @@ fn a_session_reads_its_writes_at_a_replica_that_lags_and_after_a_failover() {
 #[test]
 fn a_cache_serves_a_session_nothing_older_than_its_token_while_the_table_splits() {
     let mut cluster = Cluster::new(1, "split_bytes = 12000");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("items");
     let (router, _process) = cluster.start_router_after(CACHE, &cluster.peer_address(0));
     let (token, mut step) = (&mut "new".to_owned(), 0);
@@ -87,7 +87,7 @@ fn a_cache_serves_a_session_nothing_older_than_its_token_while_the_table_splits(
 #[test]
 fn a_damaged_or_foreign_token_is_refused_and_its_write_has_no_effect() {
     let clusters = [(); 2].map(|()| Cluster::new(1, ""));
-    let _nodes = clusters.each_ref().map(|it| it.start(0, &["--bootstrap"]));
+    let _nodes = clusters.each_ref().map(|it| it.enroll(0, &[]));
     let mut token = "new".to_owned();
     let [ours, theirs] = &clusters;
     for cluster in [ours, theirs] {
@@ -111,7 +111,7 @@ fn a_damaged_or_foreign_token_is_refused_and_its_write_has_no_effect() {
 #[test]
 fn the_rust_client_passes_a_stale_entry_only_in_a_session() {
     let mut cluster = Cluster::new(1, "");
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     cluster.create_table("items");
     let (router, _process) = cluster.start_router_after(CACHE, &cluster.peer_address(0));
     let (table, item) = (TableName::new("items").unwrap(), Item::from([("id", "a".into())]));

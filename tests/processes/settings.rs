@@ -1,14 +1,13 @@
 //! Tests the cluster-wide settings.
 
-use crate::cluster::{Cluster, until};
-use crate::members::KEYS;
+use crate::cluster::{Cluster, KEYS, until};
 use serde_json::json;
 
 #[test]
 fn only_the_command_changes_a_setting_or_opens_the_cluster() {
     let cluster = Cluster::new(1, &format!("{}kv_tombstone_grace = 86400", crate::cluster::SIGNED));
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
-    let node = cluster.start(0, &["--bootstrap"]);
+    let node = cluster.enroll(0, &[]);
     until(|| cluster.path("data-0/settings.json").exists());
     cluster.edit(0, "86400", "60");
     for words in ["kv_tombstone_grace = 86400", "using the cluster's value 86400"] {

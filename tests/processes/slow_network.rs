@@ -45,10 +45,9 @@ fn reroute(cluster: &Cluster, route: impl Fn(&str) -> String) {
     }
 }
 
-fn start_all(cluster: &Cluster, setup: &str, arguments: &[&str]) -> [Node; 3] {
+fn start_all(cluster: &Cluster, setup: &str) -> [Node; 3] {
     thread::scope(|scope| {
-        let starts =
-            [0, 1, 2].map(|id| scope.spawn(move || cluster.start_after(setup, id, arguments)));
+        let starts = [0, 1, 2].map(|id| scope.spawn(move || cluster.start_after(setup, id, &[])));
         starts.map(|it| it.join().unwrap())
     })
 }
@@ -67,20 +66,20 @@ fn serves(cluster: &Cluster, nodes: &[usize], key: &str) {
 #[ignore = "slow"]
 #[cfg(target_os = "linux")]
 fn a_cluster_restarts_with_lookups_of_five_seconds_and_outlives_its_name_server() {
-    let cluster = Cluster::new(3, "");
+    let cluster = Cluster::listed(3, "");
     std::fs::write(cluster.path("resolver.c"), RESOLVER).unwrap();
     let mut compiler = std::process::Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o", "resolver.so", "resolver.c", "-ldl"]);
     assert!(compiler.current_dir(cluster.path("")).status().unwrap().success());
     reroute(&cluster, |it| it.replace("127.0.0.1", "db.test"));
     let setup = "export LD_PRELOAD=./resolver.so RINGLEADER_LOG=info";
-    let nodes = start_all(&cluster, setup, &["--bootstrap"]);
+    let nodes = start_all(&cluster, setup);
     cluster.create_table("songs");
     drop(nodes);
 
     let lookups_take = |seconds| std::fs::write(cluster.path("dns"), seconds).unwrap();
     lookups_take("5");
-    let [_first, _second, third] = start_all(&cluster, setup, &[]);
+    let [_first, _second, third] = start_all(&cluster, setup);
     serves(&cluster, &[0, 1, 2], "slow");
     cluster.await_health(0, r#""status":"healthy""#);
 
@@ -140,15 +139,15 @@ fn distant(address: &str) -> String {
 #[ignore = "slow"]
 fn a_cluster_restarts_and_fails_over_with_a_round_trip_of_400_ms_over_tls() {
     let files = r#"certificate = "it-node.pem", key = "it-node.key", authority = "it.pem""#;
-    let cluster = Cluster::new(3, &format!("peer_tls = {{ {files} }}"));
+    let cluster = Cluster::listed(3, &format!("peer_tls = {{ {files} }}"));
     issue(&cluster, "it", |_| ());
     reroute(&cluster, distant);
-    let nodes = start_all(&cluster, "true", &["--bootstrap"]);
+    let nodes = start_all(&cluster, "true");
     cluster.create_table("songs");
     cluster.await_health(0, r#""status":"healthy""#);
     drop(nodes);
 
-    let mut nodes = start_all(&cluster, "true", &[]).map(Some);
+    let mut nodes = start_all(&cluster, "true").map(Some);
     serves(&cluster, &[0, 1, 2], "restarted");
     cluster.await_health(0, r#""status":"healthy""#);
     // The leader must not change, either under requests or while its group sleeps.

@@ -42,7 +42,7 @@ fn await_tables(cluster: &Cluster, tables: u64) {
 #[ignore = "slow"]
 fn deleted_indexes_items_and_tables_leave_the_disk_without_further_writes() {
     let cluster = Cluster::new(1, SETTINGS);
-    let _node = cluster.start(0, &["--bootstrap"]);
+    let _node = cluster.enroll(0, &[]);
     for table in ["first", "second"] {
         fill(&cluster, table);
     }
@@ -78,7 +78,7 @@ fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
     let cluster = Cluster::new(3, SETTINGS);
     let [_first, _second, third] = [0, 1, 2].map(|id| {
         set_capacity(&cluster, id, 150_000_000);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+        cluster.enroll(id, &["--inject-faults", &format!("faults-{id}")])
     });
     cluster.create_table("small");
     third.stop();
@@ -92,11 +92,13 @@ fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
 fn a_node_whose_disk_is_full_takes_no_hints() {
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = 500000000\nkv_timeout_ms = 300");
     let cluster = Cluster::new(3, &settings);
-    let [_first, _second, third] = [(0, 1 << 30), (1, 1 << 28), (2, 1 << 30)].map(|(id, bytes)| {
-        set_capacity(&cluster, id, bytes);
-        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+    let [_first, _second, third] = [0, 1, 2].map(|id| {
+        set_capacity(&cluster, id, 1 << 30);
+        cluster.enroll(id, &["--inject-faults", &format!("faults-{id}")])
     });
     eventually(|| cluster.route_with(0, "PUT /kv/carts", r#"{"n": 1, "r": 1, "w": 1}"#));
+    set_capacity(&cluster, 1, 1 << 28);
+    cluster.await_health(0, "the disk is full on node 64");
     drop(third);
     let hints =
         |id| cluster.route(id, "GET /ringleader/kv").unwrap()["hint_bytes"].as_u64().unwrap();
@@ -110,10 +112,10 @@ fn a_node_whose_disk_is_full_takes_no_hints() {
     assert_eq!(hints(1), 0);
 }
 
-/// Waits until a node refuses a request because the disk of node 1 is full.
+/// Waits until a node refuses a request because the disk of node 64 is full.
 fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
     eventually(|| match request() {
-        Err(error) if error.contains(" 503 ") && error.contains("the disk of node 1 is full") => {
+        Err(error) if error.contains(" 503 ") && error.contains("the disk of node 64 is full") => {
             Ok(())
         }
         other => Err(format!("{other:?}")),
@@ -131,12 +133,15 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
         set_capacity(&cluster, id, bytes);
         cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], how].concat())
     };
-    let [first, second, _third] = [0, 1, 2].map(|id| start(id, 1 << 31, &["--bootstrap"]));
+    let [first, second, _third] = [0, 1, 2].map(|id| {
+        set_capacity(&cluster, id, 1 << 31);
+        cluster.enroll(id, &["--inject-faults", &format!("faults-{id}")])
+    });
     fill(&cluster, "large");
     let join = ["--join", &cluster.peer_address(0)];
     let _small = start(small, RESERVE, &join);
     set_capacity(&cluster, 2, RESERVE);
-    cluster.await_health(0, "writes go on, but the disk is full on nodes 2, 64");
+    cluster.await_health(0, "writes go on, but the disk is full on nodes 65, 66");
     until(|| cluster.metric(2, "ringleader_is_leader") == 0);
     for number in 0..ITEMS {
         cluster.call(number as usize % 3, "PutItem", &put("large", number));
@@ -182,20 +187,18 @@ fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     const RESERVE: u64 = 30_000_000;
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}");
     let cluster = Cluster::new(2, &settings);
-    let start = |arguments: &[&str]| -> [Node; 2] {
-        std::array::from_fn(|id| {
-            cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], arguments].concat())
-        })
+    let start = |how: fn(&Cluster, usize, &[&str]) -> Node| {
+        [0, 1].map(|id| how(&cluster, id, &["--inject-faults", &format!("faults-{id}")]))
     };
     (0..2).for_each(|id| set_capacity(&cluster, id, 1 << 30));
-    let nodes = start(&["--bootstrap"]);
+    let nodes = start(Cluster::enroll);
     fill(&cluster, "large");
     cluster.create_table("small");
     eventually(|| cluster.route_with(0, "PUT /kv/carts", r#"{"n": 2}"#));
     nodes.into_iter().for_each(Node::stop);
 
     // The log stays within its first segment, so only deleting the table can free space.
-    let _nodes = start(&[]);
+    let _nodes = start(Cluster::start);
     let segments = || std::fs::read_dir(cluster.path("data-1/log")).unwrap().flatten();
     eventually(|| {
         let count =

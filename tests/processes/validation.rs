@@ -1,13 +1,9 @@
-//! `ringleader validate` on the recordings of real processes.
+//! `ringleader debug validate` on the recordings of real processes.
 
 use crate::cluster::{Cluster, Node, unpack_fixture};
 use serde_json::{Value, json};
 use std::fs;
 use std::ops::Range;
-
-fn start(cluster: &Cluster, arguments: &[&str]) -> Vec<Node> {
-    (0..3).map(|id| cluster.start(id, arguments)).collect()
-}
 
 /// Puts items through every node, and reads all items so far through the next one.
 fn put_and_read(cluster: &Cluster, numbers: Range<usize>) {
@@ -26,16 +22,16 @@ fn put_and_read(cluster: &Cluster, numbers: Range<usize>) {
 #[test]
 fn a_cluster_that_is_killed_obeys_the_models() {
     let cluster = Cluster::new(3, "flight_dir = \"flights\"");
-    let nodes = start(&cluster, &["--bootstrap"]);
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.create_table("songs");
     put_and_read(&cluster, 0..6);
     drop(nodes);
-    cluster.expect("validate flights", 0, "nodes: 3, processes: 3, ");
+    cluster.expect("debug validate flights", 0, "nodes: 3, processes: 3, ");
 
-    let nodes = start(&cluster, &[]);
+    let nodes = [0, 1, 2].map(|id| cluster.start(id, &[]));
     put_and_read(&cluster, 6..9);
     nodes.into_iter().for_each(Node::stop);
-    let (code, said) = cluster.run("validate --json flights");
+    let (code, said) = cluster.run("debug validate --json flights");
     let document: Value = serde_json::from_str(&said).unwrap();
     assert_eq!((code, &document["processes"]), (0, &json!(6)), "{said}");
     for check in document["checks"].as_array().unwrap() {
@@ -44,7 +40,7 @@ fn a_cluster_that_is_killed_obeys_the_models() {
 
     // One node's recording is incomplete by itself. The node has served a read, so it must have
     // received messages from another node.
-    cluster.expect("validate flights/node-0-1.recording", 3, "the recordings are incomplete");
+    cluster.expect("debug validate flights/node-0-1.recording", 3, "the recordings are incomplete");
 }
 
 /// Each directory of the fixture contains the `flights` of a `jepsen run --validate` whose history
@@ -54,12 +50,12 @@ fn a_cluster_that_is_killed_obeys_the_models() {
 fn saved_recordings_keep_their_verdicts() {
     let cluster = Cluster::new(0, "");
     unpack_fixture("recordings-v1", &cluster.path(""));
-    let (code, said) = cluster.run("validate unchanged");
+    let (code, said) = cluster.run("debug validate unchanged");
     assert!(code == 0 && !said.contains("not exercised"), "{said}");
     for (mutant, property) in
         [("said-before-the-disk", "ELECTION-2"), ("vote-not-written", "WRITTEN-1")]
     {
-        let (code, said) = cluster.run(&format!("validate {mutant}"));
+        let (code, said) = cluster.run(&format!("debug validate {mutant}"));
         assert!(code == 1 && said.contains(&format!("  {property:10}  violated")), "{said}");
     }
 }
@@ -68,13 +64,9 @@ fn saved_recordings_keep_their_verdicts() {
 fn what_cannot_be_used_is_named() {
     let cluster = Cluster::new(1, "");
     fs::create_dir(cluster.path("empty")).unwrap();
-    cluster.expect("validate empty", 2, "empty: no file in it ends in .recording");
-    cluster.expect("validate absent", 2, "absent: No such file");
-    cluster.expect("validate 0.toml", 2, "0.toml: this is not a full flight recording");
-    cluster.expect(
-        "serve --config 0.toml --bootstrap --flight-dir 0.toml",
-        2,
-        "flight_dir 0.toml: ",
-    );
+    cluster.expect("debug validate empty", 2, "empty: no file in it ends in .recording");
+    cluster.expect("debug validate absent", 2, "absent: No such file");
+    cluster.expect("debug validate 0.toml", 2, "0.toml: this is not a full flight recording");
+    cluster.expect("serve --config 0.toml --flight-dir 0.toml", 2, "flight_dir 0.toml: ");
     assert!(!cluster.path("data-0").exists());
 }

@@ -55,8 +55,8 @@ fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
     };
     let _nodes = [0, 1, 2].map(|id| {
         set_disk(id, 1, 0);
-        let arguments = ["--bootstrap", "--inject-faults", &format!("faults-{id}")];
-        cluster.start_after("export RINGLEADER_LOG=info", id, &arguments)
+        let arguments = ["--inject-faults", &format!("faults-{id}")];
+        cluster.enroll_after("export RINGLEADER_LOG=info", id, &arguments)
     });
     cluster.create_table("secret-table");
     let leader = leader_of(&cluster);
@@ -102,7 +102,7 @@ fn slow_disks_show_as_the_sync_of_the_log_or_as_replication() {
 #[ignore = "slow"]
 fn a_write_does_not_wait_for_an_answer_that_a_new_connection_has_lost() {
     let cluster = Cluster::new(3, "");
-    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
     cluster.create_table("songs");
     let put = json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
     for _ in 0..3 {
@@ -130,7 +130,7 @@ fn a_write_does_not_wait_for_an_answer_that_a_new_connection_has_lost() {
 fn the_written_bytes_are_counted_by_their_purpose() {
     for engine in ["lsm", "btree"] {
         let cluster = Cluster::new(1, &format!("engine = \"{engine}\"\ncheckpoint_bytes = 100000"));
-        let _node = cluster.start(0, &["--bootstrap"]);
+        let _node = cluster.enroll(0, &[]);
         cluster.create_table("songs");
         for id in 0..3 {
             let item = json!({"id": {"S": id.to_string()}, "text": {"S": "~".repeat(100_000)}});

@@ -41,7 +41,7 @@ def wait_for(what: str, observe: Callable[[], T], accept: Callable[[T], object] 
 
 
 def replicas(peers: Sequence[str]) -> str:
-    """Returns the part of a configuration that lists nodes 0, 1 and so on. It must come last."""
+    """Returns the part of an earlier release's configuration that lists nodes 0, 1 and so on. It must come last."""
     return "".join(f'[[replicas]]\nid = {node}\naddress = "{peer}"\n' for node, peer in enumerate(peers))
 
 
@@ -76,6 +76,12 @@ def serve_until_ready(
 
     wait_for(f"the node of {config} is ready", is_ready)
     return process
+
+
+def init(program: Path, config: Path) -> None:
+    """Founds a cluster on one of the seeds in a node's configuration."""
+    command = [str(program.resolve()), "init", f"--config={config.name}"]
+    subprocess.run(command, cwd=config.parent, check=True, capture_output=True)
 
 
 @dataclass

@@ -63,9 +63,19 @@ impl Obstacle {
 }
 
 /// Serves the peer port of an empty node, and returns when an initiator orders the node to found a
-/// cluster. `cluster` holds the secret, but no id yet.
-pub async fn wait(listener: &Listener, cluster: Cluster, tls: Option<PeerTls>, seeds: &[String]) {
-    let peers = Peers { id: WAITING, ..Peers::client(cluster, tls) };
+/// cluster. `cluster` holds the secret, but no id yet. With `is_last_choice`, the node is ordered only
+/// if all waiting nodes are last choices.
+pub async fn wait(
+    listener: &Listener,
+    cluster: Cluster,
+    tls: Option<PeerTls>,
+    seeds: &[String],
+    is_last_choice: bool,
+) {
+    let peers = Peers::client(cluster, tls);
+    // The initiator orders the process with the lowest number, so the highest bit sets the rank.
+    let incarnation = Incarnation((peers.incarnation.0 >> 1) | (u64::from(is_last_choice) << 63));
+    let peers = Peers { id: WAITING, incarnation, ..peers };
     let node = Rc::new(Waiting { peers, seeds: seeds.join(" "), is_locked: Cell::new(false) });
     let (mut connections, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
     loop {

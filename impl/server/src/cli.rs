@@ -17,7 +17,6 @@ mod init;
 mod join;
 mod key;
 mod local;
-mod members;
 mod received;
 mod recover;
 mod region;
@@ -78,9 +77,6 @@ enum Command {
     Access(access::Arguments),
     /// Report problems in the design of tables, and compare the cost of the two billing modes.
     Advise(advise::Arguments),
-    /// Add a replica to a cluster with listed members, or remove one.
-    #[command(hide = true)]
-    Members(members::Arguments),
     /// Move all replicas off a node, so that it can be switched off.
     Drain(drain::Arguments),
     /// Rebuild a node's damaged or lost store from its peers.
@@ -92,12 +88,6 @@ enum Command {
     /// Replay and check recordings, and compare ways to place keys.
     #[command(subcommand)]
     Debug(DebugCommand),
-    #[command(hide = true)]
-    Ring(ring::Arguments),
-    #[command(hide = true)]
-    Flight(flight::Command),
-    #[command(hide = true)]
-    Validate(validate::Arguments),
     /// Print a completion script for a shell.
     Completions {
         /// The shell.
@@ -105,8 +95,7 @@ enum Command {
     },
 }
 
-/// The subcommands for developers. They also work without the `debug` prefix, as in earlier
-/// releases.
+/// The subcommands for developers.
 #[derive(Debug, Subcommand)]
 enum DebugCommand {
     /// Replay a replica's flight recording.
@@ -140,19 +129,16 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Region(arguments) => return region::run(&arguments),
         Command::Access(arguments) => return access::run(&arguments),
         Command::Advise(arguments) => advise::run(&arguments),
-        Command::Members(arguments) => members::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Backup(arguments) => return backup::run(&arguments),
-        Command::Debug(DebugCommand::Ring(arguments)) | Command::Ring(arguments) => {
+        Command::Debug(DebugCommand::Ring(arguments)) => {
             ring::run(&arguments);
             Ok(())
         }
-        Command::Debug(DebugCommand::Flight(arguments)) | Command::Flight(arguments) => {
-            flight::run(&arguments)
-        }
-        Command::Debug(DebugCommand::Validate(arguments)) | Command::Validate(arguments) => {
+        Command::Debug(DebugCommand::Flight(arguments)) => flight::run(&arguments),
+        Command::Debug(DebugCommand::Validate(arguments)) => {
             return validate::run(&arguments);
         }
         Command::Completions { shell } => {
@@ -169,7 +155,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
 /// Sets up logging to standard error. `level` applies unless `RINGLEADER_LOG` sets another filter.
 fn start_log(level: &str) {
     let directives = std::env::var("RINGLEADER_LOG").ok();
-    let filter = directives.and_then(|it| EnvFilter::try_new(with_present_targets(&it)).ok());
+    let filter = directives.and_then(|it| EnvFilter::try_new(it).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(format!("{level},lsm_tree=warn")));
     // Silence the compaction worker of `lsm_tree`. The node reports a failed compaction itself, and
     // the worker would also report a compaction that a clean shutdown interrupts.
@@ -179,35 +165,4 @@ fn start_log(level: &str) {
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .init();
-}
-
-/// The crates under `impl/service`, each with the modules that releases had in the crate `ringleader`.
-const MOVED_MODULES: [(&str, &[&str]); 4] = [
-    ("platform", &["auth", "clock", "config", "faults", "metrics", "system", "workers"]),
-    ("cluster", &["control", "recovery", "rotation", "router", "service", "settings", "store"]),
-    ("subsystems", &["admission", "backup", "check", "global", "health", "kv"]),
-    ("frontend", &["access", "audit", "cache", "frontend", "node", "policy"]),
-];
-
-/// Translates the log targets of earlier releases, so that a filter such as `ringleader::store=debug` keeps working.
-fn with_present_targets(directives: &str) -> String {
-    let mut directives = directives.replace("ringleader::archive", "ringleader_archive");
-    for (name, modules) in MOVED_MODULES {
-        for module in modules {
-            let present = format!("ringleader_{name}::{module}");
-            directives = directives.replace(&format!("ringleader::{module}"), &present);
-        }
-    }
-    directives
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_log_targets_of_a_release_keep_working() {
-        let released =
-            "info,ringleader::archive=debug,ringleader::store::repair=off,ringleader::cli=warn";
-        let present = "info,ringleader_archive=debug,ringleader_cluster::store::repair=off,ringleader::cli=warn";
-        assert_eq!(super::with_present_targets(released), present);
-    }
 }

@@ -7,7 +7,6 @@
 
 mod cli;
 
-#[doc(hidden)]
 pub use cli::simulated;
 
 use std::process::ExitCode;

@@ -1,19 +1,15 @@
 //! A node's clock, which drifts within the bound that leases allow.
 
-use ringleader_core::group::Drift;
 use ringleader_core::ids::Tick;
 
-/// The largest error in a clock's rate. Production assumes the same bound.
-pub const DRIFT: Drift = Drift { parts: 1, of: 10 };
-
-/// The slowest rate that [`DRIFT`] allows, in parts per million.
-pub const RATE_MIN: u64 = 1_000_000 - 100_000;
-/// The fastest rate that `DRIFT` allows, in parts per million.
-pub const RATE_MAX: u64 = 1_000_000 + 100_000;
+/// The slowest rate that leases allow for, in parts per million.
+pub(crate) const RATE_MIN: u64 = 1_000_000 - 100_000;
+/// The fastest rate that leases allow for, in parts per million.
+pub(crate) const RATE_MAX: u64 = 1_000_000 + 100_000;
 
 /// A clock that counts microseconds since its start, at a rate that may change.
 #[derive(Clone, Debug)]
-pub struct Clock {
+pub(crate) struct Clock {
     /// The moment when the rate was last set, in true time and as shown by this clock.
     set: (u64, u64),
     /// The clock's speed relative to true time, in parts per million.
@@ -21,26 +17,23 @@ pub struct Clock {
 }
 
 impl Clock {
-    #[must_use]
-    pub fn start(now: u64, rate: u64) -> Self {
+    pub(crate) fn start(now: u64, rate: u64) -> Self {
         assert!((RATE_MIN..=RATE_MAX).contains(&rate), "a rate that leases do not allow for");
         Self { set: (now, 0), rate }
     }
 
-    #[must_use]
-    pub fn read(&self, now: u64) -> Tick {
+    pub(crate) fn read(&self, now: u64) -> Tick {
         let (since, at) = self.set;
         Tick(at + (now - since) * self.rate / 1_000_000)
     }
 
     /// Returns the earliest true time at which the clock shows at least `tick`.
-    #[must_use]
-    pub fn when(&self, tick: Tick) -> u64 {
+    pub(crate) fn when(&self, tick: Tick) -> u64 {
         let (since, at) = self.set;
         since + (tick.0.saturating_sub(at) * 1_000_000).div_ceil(self.rate)
     }
 
-    pub fn set_rate(&mut self, now: u64, rate: u64) {
+    pub(crate) fn set_rate(&mut self, now: u64, rate: u64) {
         let at = self.read(now).0;
         *self = Self { set: (now, at), ..Self::start(now, rate) };
     }

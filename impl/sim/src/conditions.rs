@@ -4,7 +4,7 @@
 use crate::random::Random;
 
 /// One millisecond of virtual time, in microseconds.
-pub const MS: u64 = 1_000;
+pub(crate) const MS: u64 = 1_000;
 
 /// A random delay, given as a minimum and a jitter in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    pub fn draw(self, random: &mut Random) -> u64 {
+    pub(crate) fn draw(self, random: &mut Random) -> u64 {
         self.least + random.below(self.jitter + 1)
     }
 }

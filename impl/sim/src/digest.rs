@@ -8,7 +8,7 @@ use std::hash::Hasher;
 /// the lower half. Without the fold, the top byte of a word would affect only the bottom of the
 /// next word, where neighboring words could cancel it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest(u64);
+pub(crate) struct Digest(u64);
 
 impl Default for Digest {
     fn default() -> Self {
@@ -17,13 +17,12 @@ impl Default for Digest {
 }
 
 impl Digest {
-    #[must_use]
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(0x243f_6a88_85a3_08d3)
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the halves of a product")]
-    pub fn add(&mut self, word: u64) {
+    pub(crate) fn add(&mut self, word: u64) {
         let product = u128::from(self.0 ^ word) * u128::from(0x9e37_79b9_7f4a_7c15_u64);
         let [low, high] = [product, product >> 64].map(|half| half as u64);
         self.0 = (low ^ high).wrapping_add(0x517c_c1b7_2722_0a95);
@@ -31,8 +30,7 @@ impl Digest {
 }
 
 /// Returns the digest of some bytes.
-#[must_use]
-pub fn of(bytes: &[u8]) -> u64 {
+pub(crate) fn of(bytes: &[u8]) -> u64 {
     let mut digest = Digest::new();
     digest.write(bytes);
     digest.add(bytes.len() as u64);

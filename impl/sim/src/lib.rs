@@ -37,7 +37,7 @@
 // | Modules, in reading order | Contents |
 // |---|---|
 // | `random`, `queue`, `clock`, `conditions`, `network`, `fault` | seeds, virtual time and message delivery |
-// | `violation`, `digest`, `describe`, `shrinking` | the outcome of a run, and how it is explained |
+// | `violation`, `digest` | the outcome of a run |
 // | `machine` | any machine under faults |
 // | `embed` | an application's own state machine under faults |
 // | `server` | whole nodes and routers |
@@ -50,46 +50,27 @@
 
 #![forbid(unsafe_code)]
 
+mod clock;
+mod conditions;
+mod digest;
+mod fault;
+mod network;
+mod queue;
 pub mod random;
+mod violation;
 
-#[doc(hidden)]
-pub mod clock;
-#[doc(hidden)]
-pub mod conditions;
-#[doc(hidden)]
-pub mod fault;
-#[doc(hidden)]
-pub mod network;
-#[doc(hidden)]
-pub mod queue;
-
-#[doc(hidden)]
-pub mod describe;
-#[doc(hidden)]
-pub mod digest;
-#[doc(hidden)]
-pub mod shrinking;
-#[doc(hidden)]
-pub mod violation;
-
+pub mod admission;
 pub mod embed;
 pub mod machine;
 
 #[cfg(feature = "server")]
-#[doc(hidden)]
-pub mod hosts;
+mod command;
 #[cfg(feature = "server")]
-#[doc(hidden)]
+mod dynamo;
+#[cfg(feature = "server")]
 pub mod server;
 
-#[doc(hidden)]
-pub mod admission;
-#[doc(hidden)]
-pub mod dynamo;
-
-#[doc(hidden)]
-pub mod command;
-
-#[doc(hidden)]
+#[cfg(feature = "server")]
+pub use command::simulate;
 pub use fault::{FaultCounts, FaultKind};
 pub use violation::Violation;

@@ -6,25 +6,15 @@ use crate::fault::{FaultCounts, FaultKind};
 use crate::random::Random;
 use crate::violation::Violation;
 use bytes::BytesMut;
-use ringleader_core::group::Message;
 use ringleader_core::ids::ReplicaId;
-use ringleader_wire::Command;
 use ringleader_wire::frame::{self, Frame};
-
-/// A message on its way.
-#[derive(Clone, Debug)]
-pub struct Envelope {
-    pub from: ReplicaId,
-    pub to: ReplicaId,
-    pub message: Message<Command>,
-}
 
 /// On average, one in this many uncorrupted messages is also encoded and decoded, to test the
 /// encoding.
 const ENCODED_EVERY: u64 = 64;
 
 /// The state of all links between the nodes.
-pub struct Network {
+pub(crate) struct Network {
     pub(crate) plan: conditions::Network,
     nodes: u8,
     /// The number of one-way partitions and of two-way partitions that affect each link.
@@ -35,8 +25,7 @@ pub struct Network {
 }
 
 impl Network {
-    #[must_use]
-    pub fn new(seed: u64, nodes: u8, plan: conditions::Network) -> Self {
+    pub(crate) fn new(seed: u64, nodes: u8, plan: conditions::Network) -> Self {
         let links = usize::from(nodes) * usize::from(nodes);
         let random = Random::fork(seed, 50);
         Self { plan, nodes, cuts: vec![(0, 0); links], last: vec![0; links], random }
@@ -47,13 +36,13 @@ impl Network {
     }
 
     /// Starts or ends a one-way network partition.
-    pub fn cut_one_way(&mut self, from: u8, to: u8, begins: bool) {
+    pub(crate) fn cut_one_way(&mut self, from: u8, to: u8, begins: bool) {
         let link = self.link(from, to);
         count(&mut self.cuts[link].0, begins);
     }
 
     /// Starts or ends a network partition between the nodes whose bits are set and the others.
-    pub fn cut(&mut self, side: u8, begins: bool) {
+    pub(crate) fn cut(&mut self, side: u8, begins: bool) {
         for from in 0..self.nodes {
             for to in 0..self.nodes {
                 if (side >> from & 1) != (side >> to & 1) {
@@ -64,31 +53,13 @@ impl Network {
         }
     }
 
-    /// Ends all message loss and all network partitions.
-    pub fn heal(&mut self) {
-        self.cuts.fill((0, 0));
-        self.plan =
-            conditions::Network { loss: 0, duplicate: 0, reorder: 0, corrupt: 0, ..self.plan };
-    }
-
-    /// Sends a message, and returns its arrival times. It may arrive never, once or twice.
+    /// Sends a message, and returns its arrival times. It may arrive never, once or twice. The
+    /// closure `frame` is called only if the message is going to be encoded.
     ///
     /// # Errors
     /// Fails if the message changes when it is encoded and decoded, or if a corrupted encoding is
     /// accepted.
-    pub fn send(
-        &mut self,
-        now: u64,
-        envelope: &Envelope,
-        counts: &mut FaultCounts,
-    ) -> Result<[Option<u64>; 2], Violation> {
-        let frame = || Frame::Message(envelope.message.clone());
-        self.send_frame(now, envelope.from, envelope.to, frame, counts)
-    }
-
-    /// Sends any frame, like `send`. The closure `frame` is called only if the frame is going to be
-    /// encoded.
-    pub(crate) fn send_frame(
+    pub(crate) fn send(
         &mut self,
         now: u64,
         from: ReplicaId,

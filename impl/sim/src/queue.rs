@@ -51,7 +51,7 @@ impl<H> PartialOrd for Entry<H> {
 
 /// The event queue.
 #[derive(Debug)]
-pub struct Queue<H> {
+pub(crate) struct Queue<H> {
     heap: BinaryHeap<Entry<H>>,
     /// The entries that were scheduled with `arrange_in_order`, earliest first.
     in_order: VecDeque<Entry<H>>,
@@ -65,7 +65,7 @@ impl<H> Default for Queue<H> {
 }
 
 impl<H> Queue<H> {
-    pub fn arrange(&mut self, at: u64, what: H) {
+    pub(crate) fn arrange(&mut self, at: u64, what: H) {
         self.arranged += 1;
         self.heap.push(Entry::new(at, self.arranged, what));
     }
@@ -73,13 +73,13 @@ impl<H> Queue<H> {
     /// Schedules an event that is no earlier than any previous event scheduled with this method,
     /// such as a timeout of fixed length. These events bypass the heap. Most are obsolete by the
     /// time they are due, and would only make the heap deeper.
-    pub fn arrange_in_order(&mut self, at: u64, what: H) {
+    pub(crate) fn arrange_in_order(&mut self, at: u64, what: H) {
         assert!(self.in_order.back().is_none_or(|last| last.at() <= at), "later than those before");
         self.arranged += 1;
         self.in_order.push_back(Entry::new(at, self.arranged, what));
     }
 
-    pub fn pop(&mut self) -> Option<(u64, H)> {
+    pub(crate) fn pop(&mut self) -> Option<(u64, H)> {
         // The order is reversed, so the greater entry is the earlier entry.
         let entry = if self.in_order.front() > self.heap.peek() {
             self.in_order.pop_front()

@@ -1,27 +1,30 @@
-//! Seeded randomness (splitmix64, Steele et al. 2014). A seed determines a whole run.
+//! Seeded randomness. A seed determines a whole run.
+
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
 /// A generator of pseudo-random numbers.
 #[derive(Clone, Debug)]
-pub struct Random(u64);
+pub struct Random(SplitMix64);
 
 impl Random {
     /// Creates the generator for a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(mix(seed ^ 0x5851_f42d_4c95_7f2d))
+        Self(SplitMix64::seed_from_u64(mix(seed ^ 0x5851_f42d_4c95_7f2d)))
     }
 
     /// Creates an independent generator for one part of a run. If that part draws more or fewer
     /// numbers, the other parts still draw the same numbers.
     #[must_use]
     pub fn fork(seed: u64, part: u64) -> Self {
-        Self(mix(mix(seed).wrapping_add(part.wrapping_mul(0x9e37_79b9_7f4a_7c15))))
+        let state = mix(mix(seed).wrapping_add(part.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+        Self(SplitMix64::seed_from_u64(state))
     }
 
     /// Returns the next number.
     pub fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mix(self.0)
+        self.0.next_u64()
     }
 
     /// Returns a number below `bound`, which must not be 0.
@@ -58,6 +61,7 @@ impl Random {
     }
 }
 
+/// Hashes a seed, so that neighboring seeds give unrelated sequences.
 fn mix(number: u64) -> u64 {
     let mixed = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -71,6 +75,8 @@ mod tests {
     #[test]
     fn a_seed_names_a_sequence_and_parts_are_apart() {
         let draw = |mut random: Random| (0..8).map(|_| random.draw()).collect::<Vec<_>>();
+        // Seeds are written down in scripts and in reports, so their sequences must never change.
+        assert_eq!(Random::new(7).draw(), 0x717d_c091_ca0d_84f3);
         assert_eq!(draw(Random::new(7)), draw(Random::new(7)));
         assert_ne!(draw(Random::new(7)), draw(Random::new(8)));
         assert_ne!(draw(Random::fork(7, 0)), draw(Random::fork(7, 1)));

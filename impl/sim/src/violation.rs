@@ -1,7 +1,8 @@
 //! The outcome of a check that has failed.
 
 /// The name of the check that a run fails if the history checker gives up.
-pub const UNDECIDED: &str = "UNDECIDED";
+#[cfg(feature = "server")]
+pub(crate) const UNDECIDED: &str = "UNDECIDED";
 
 /// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,8 +14,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    #[must_use]
-    pub fn new(check: &str, detail: String) -> Self {
+    pub(crate) fn new(check: &str, detail: String) -> Self {
         Self { check: check.to_owned(), detail }
     }
 }

@@ -52,9 +52,6 @@ pub(crate) struct Node {
     data: PathBuf,
     /// The faults injected into the node, if it was started with fault injection.
     orders: Option<Orders>,
-    /// Whether the node has been started before. Only the first start may create a store, because a
-    /// node that has lost its store must not rejoin as if it had never made any promises.
-    born: bool,
     process: Option<Child>,
     /// The process's standard input. Closing it stops the process. It is kept outside `Child`,
     /// because `wait` would close it.
@@ -120,7 +117,7 @@ impl Node {
             runner.extend(dying_with_us());
         }
         let (make, server) = (setup.make, setup.server.clone());
-        let (born, process, starting) = (false, None, None);
+        let (process, starting) = (None, None);
         let mut node = Self {
             id,
             make,
@@ -131,7 +128,6 @@ impl Node {
             api,
             data,
             orders: None,
-            born,
             process,
             stdin: None,
             starting,
@@ -158,16 +154,14 @@ impl Node {
             api,
             data: PathBuf::new(),
             orders: None,
-            born: true,
             process: None,
             stdin: None,
             starting: None,
         }
     }
 
-    /// Deletes the store of a stopped node, so that its next start creates a new one.
-    pub(crate) fn wipe(&mut self) -> Result<()> {
-        self.born = false;
+    /// Deletes the store of a stopped node, so that it joins as a new node at its next start.
+    pub(crate) fn wipe(&self) -> Result<()> {
         fs::remove_dir_all(&self.data).with_context(|| format!("cannot wipe node {}", self.id))
     }
 
@@ -257,9 +251,6 @@ impl Node {
         if let Some(Orders { path: orders, .. }) = &self.orders {
             command.arg("--inject-faults").arg(orders);
         }
-        if self.make == Make::Ringleader && !self.born {
-            command.arg("--bootstrap");
-        }
         command.stdin(Stdio::piped());
         command.stdout(Stdio::piped()).stderr(log).kill_on_drop(true);
         let mut process =
@@ -268,8 +259,21 @@ impl Node {
         self.starting = process.stdout.take().map(BufReader::new);
         self.stdin = process.stdin.take();
         self.process = Some(process);
-        self.born = true;
         Ok(number)
+    }
+
+    /// Starts an empty node whose peer address is `peer`, and has `init` found a cluster on it.
+    pub(super) async fn found(&mut self, peer: SocketAddr) -> Result<()> {
+        // With itself as its only seed, the node is the only one that `init` can choose.
+        let seed = format!("--join={peer}");
+        self.arguments.push(seed.clone());
+        let spawned = self.spawn();
+        self.arguments.pop();
+        spawned?;
+        let mut init = Command::new(&self.server);
+        init.args(["init", &seed]).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+        let _init = init.spawn().context("cannot run `init`")?;
+        self.ready().await
     }
 
     /// Waits until a started node prints its ready line or, for etcd, answers a status request.
@@ -494,14 +498,13 @@ fn configuration(
 ) -> String {
     // Quote and escape the path as a TOML string.
     let data = toml::Value::from(data.to_string_lossy().into_owned());
+    let seeds = toml::Value::from(group.iter().map(ToString::to_string).collect::<Vec<_>>());
     let mut text = format!(
-        "id = {id}\ndata_dir = {data}\napi_address = \"{api}\"\npeer_address = \"{peer}\"\n"
+        "data_dir = {data}\napi_address = \"{api}\"\npeer_address = \"{peer}\"\n\
+         advertise_address = \"{}\"\njoin = {seeds}\n",
+        group[id]
     );
     writeln!(text, "lease = {}", reads == Reads::Lease).expect("a string takes everything");
-    for (replica, address) in group.iter().enumerate() {
-        write!(text, "[[replicas]]\nid = {replica}\naddress = \"{address}\"\n")
-            .expect("a string takes everything");
-    }
     text
 }
 
@@ -512,18 +515,16 @@ mod tests {
     #[test]
     fn the_configuration_is_the_agreed_one() {
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let group = [at(5), at(7001)];
+        let group = [at(5), at(6)];
         let data = Path::new("a \"b\"");
         let text = configuration(1, data, at(8001), at(7001), &group, Reads::ReadIndex);
         let table: toml::Table = toml::from_str(&text).unwrap();
-        assert_eq!(table["id"].as_integer(), Some(1));
         assert_eq!(table["lease"].as_bool(), Some(false));
         assert_eq!(table["data_dir"].as_str(), Some("a \"b\""));
         assert_eq!(table["api_address"].as_str(), Some("127.0.0.1:8001"));
         assert_eq!(table["peer_address"].as_str(), Some("127.0.0.1:7001"));
-        let replicas = table["replicas"].as_array().unwrap();
-        assert_eq!(replicas[0]["address"].as_str(), Some("127.0.0.1:5"));
-        assert_eq!(replicas[1]["id"].as_integer(), Some(1));
+        assert_eq!(table["advertise_address"].as_str(), Some("127.0.0.1:6"));
+        assert_eq!(table["join"], vec!["127.0.0.1:5", "127.0.0.1:6"].into());
     }
 
     #[test]

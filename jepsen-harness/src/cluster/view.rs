@@ -47,6 +47,22 @@ pub(crate) struct Replica {
     pub(crate) kind: String,
 }
 
+/// Waits until the home groups and the control group of a new cluster have all their replicas.
+pub(super) async fn await_copies(api: SocketAddr, time_limit: Duration) -> Result<()> {
+    let deadline = Instant::now() + time_limit;
+    loop {
+        let body = http::get(api, "/ringleader/health", REQUEST_MAX).await.unwrap_or_default();
+        let health: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+        let groups = &health["groups"];
+        if groups["total"].as_u64() > Some(1) && groups["short_of_copies"] == 0 {
+            return Ok(());
+        } else if Instant::now() >= deadline {
+            bail!("the groups lack copies after {} s: {health}", time_limit.as_secs());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 impl Partition {
     /// Returns whether the partition has a leader and exactly three voters, each with a full copy
     /// of the data.

@@ -41,14 +41,14 @@ pub(crate) const ALL: &[Nemesis] = &[
         name: "wipe",
         victim: Victim::One,
         harm: Harm::Kill,
-        does: "kill -9 of one node, which restarts at once with an empty disk and --bootstrap",
+        does: "kill -9 of one node, which restarts at once with an empty disk",
         measured: REPLACED,
     },
     Nemesis {
         name: "wipe-leader",
         victim: Victim::Leader,
         harm: Harm::Kill,
-        does: "kill -9 of the leader, which restarts at once with an empty disk and --bootstrap",
+        does: "kill -9 of the leader, which restarts at once with an empty disk",
         measured: REPLACED,
     },
 ];
@@ -72,9 +72,8 @@ pub(super) async fn inject(name: &str, cluster: &mut Cluster, victim: usize) -> 
     let view = View::until(&apis, wanted, |it| new_id(it).is_some()).await?;
     let (new, joined_ms) =
         (new_id(&view).context("it was just seen")?, started.elapsed().as_millis());
-    // Check the replica count rather than the node's state. A wiped node knows only the id in its
-    // configuration file, so if `old` is a later id of that machine, its replicas are replaced
-    // without a drain.
+    // Check the replica count rather than the node's state. A wiped node does not know its old id,
+    // so that id's replicas are replaced without a drain.
     let is_replaced = |it: &View| it.node(old).is_none_or(|it| it.replicas == 0) && is_whole(it);
     View::until(&apis, ("the old id holds no replica", MOVES_MAX), is_replaced).await?;
     Ok(Effect::Measured(format!(

@@ -168,7 +168,7 @@ struct RunArguments {
     #[arg(long, value_name = "BYTES", requires = "partitions")]
     #[arg(value_parser = clap::value_parser!(u64).range(1024..))]
     partition_bytes: Option<u64>,
-    /// Have the nodes write full flight recordings, and check them with `ringleader validate`.
+    /// Have the nodes write full flight recordings, and check them with `ringleader debug validate`.
     #[arg(long)]
     validate: bool,
     /// The expected result. Expect a violation when the faults exceed what the system tolerates.

@@ -1,6 +1,6 @@
-//! Links for Ringleader nodes whose ids can change.
+//! Links for Ringleader nodes.
 //!
-//! A node with a new id announces a single address to all its peers, so they must share a listener.
+//! A node announces a single address to all its peers, so they must share a listener.
 //! The listener identifies a connection's link by the dialer's id in the first frame. Searching
 //! `/proc`, as is done for other systems, can take longer than the handshake allows.
 

@@ -1,6 +1,6 @@
 //! A listener that all peers of a node share, with a separate link for each peer.
 //!
-//! Ringleader nodes get one proxy address per pair, but etcd needs one address per member. A
+//! etcd needs one address per member, and the harness does not read its messages. A
 //! connection's link is then identified by the process that opened it. That process is found
 //! through `/proc`, which lists each connection's socket and each process's sockets.
 

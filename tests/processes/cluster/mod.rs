@@ -3,6 +3,7 @@
 
 pub(crate) mod port;
 
+use ringleader_config::Config;
 use rustix::process::Pid;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -20,6 +21,9 @@ const MUTANT: &str = "RINGLEADER_MUTANT";
 
 /// The settings of a node that requires signatures. The test must write the file `keys`.
 pub(crate) const SIGNED: &str = "credentials = \"keys\"\npeer_secret_file = \"peer.secret\"\n";
+
+/// The text of a credentials file.
+pub(crate) const KEYS: &str = "[default]\naws_access_key_id = A\naws_secret_access_key = right\n";
 
 /// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
 #[track_caller]
@@ -97,17 +101,42 @@ pub(crate) struct Cluster {
     directory: tempfile::TempDir,
     api_ports: Vec<u16>,
     peer_ports: Vec<u16>,
+    /// The number of nodes with which the cluster begins.
+    size: usize,
 }
 
 impl Cluster {
-    /// Configures `count` replicas that list each other as peers. `settings` contains extra lines
-    /// of TOML.
+    /// Configures `count` nodes that have the first as their seed, and keep a copy each. `settings`
+    /// contains extra lines of TOML. If the nodes [enroll](Self::enroll) in order, they get the ids
+    /// 0, 64, 65 and so on.
     pub(crate) fn new(count: usize, settings: &str) -> Self {
-        Self::in_directory(tempfile::tempdir().unwrap(), count, settings)
+        let empty = Self::listed_in(tempfile::tempdir().unwrap(), 0, "");
+        let mut cluster = Self { size: count, ..empty };
+        let has_copies = settings.lines().any(|it| it.starts_with("copies"));
+        let copies = if has_copies { String::new() } else { format!("copies = {count}\n") };
+        for _ in 0..count {
+            let place = cluster.configure_joining(&format!("{copies}{settings}\n"));
+            let join = format!("join = \"{}\"\ndata_dir", cluster.peer_address(0));
+            cluster.edit(place, "data_dir", &join);
+        }
+        cluster
     }
 
-    /// Configures replicas like `new`, but in a given directory, which may already contain data.
-    pub(crate) fn in_directory(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
+    /// Sets up `count` listed members with the ids 0, 1 and so on, as an earlier release has left
+    /// them at their first start: each has a store, and has not met the others yet.
+    pub(crate) fn listed(count: usize, settings: &str) -> Self {
+        let cluster = Self::listed_in(tempfile::tempdir().unwrap(), count, settings);
+        for id in 0..count {
+            let text = std::fs::read_to_string(cluster.path(format!("{id}.toml"))).unwrap();
+            let config: Config = toml::from_str(&text).unwrap();
+            let config = Config { data_dir: cluster.path(&config.data_dir), ..config };
+            ringleader_cluster::store::create(&config).unwrap();
+        }
+        cluster
+    }
+
+    /// Writes the files of `count` listed members into a directory that holds their stores.
+    pub(crate) fn listed_in(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
         let ports = || (0..count).map(|_| port::free()).collect::<Vec<_>>();
         let (api_ports, peer_ports) = (ports(), ports());
         std::fs::write(directory.path().join("peer.secret"), "the secret of the peers").unwrap();
@@ -122,7 +151,7 @@ impl Cluster {
             );
             std::fs::write(directory.path().join(format!("{id}.toml")), text).unwrap();
         }
-        Self { directory, api_ports, peer_ports }
+        Self { directory, api_ports, peer_ports, size: count }
     }
 
     /// Configures a node with no peers, and returns the index by which the test refers to that
@@ -246,6 +275,36 @@ impl Cluster {
         command.env("RINGLEADER_LOG", "warn");
         command.envs(std::env::var_os(MUTANT).map(|number| (MUTANT, number)));
         command
+    }
+
+    /// Starts a node for the first time. `ringleader init` makes node 0 found the cluster, and the
+    /// others join it. After the last of several nodes, waits until all groups have their copies.
+    pub(crate) fn enroll(&self, id: usize, arguments: &[&str]) -> Node {
+        self.enroll_after("true", id, arguments)
+    }
+
+    /// Enrolls a node like `enroll`, after running the shell command `setup`.
+    pub(crate) fn enroll_after(&self, setup: &str, id: usize, arguments: &[&str]) -> Node {
+        let node = std::thread::scope(|scope| {
+            if id == 0 {
+                scope.spawn(|| self.expect("init --config 0.toml", 0, "founded"));
+            }
+            self.start_after(setup, id, arguments)
+        });
+        if id > 0 && id + 1 == self.size {
+            self.await_copies();
+        }
+        node
+    }
+
+    /// Waits until the home groups and the control group have all their replicas.
+    pub(crate) fn await_copies(&self) {
+        eventually(|| {
+            let health = self.route(0, "GET /ringleader/health")?;
+            let groups = &health["groups"];
+            let is_so = groups["total"].as_u64() > Some(1) && groups["short_of_copies"] == 0;
+            is_so.then_some(()).ok_or(health.to_string())
+        });
     }
 
     /// Starts a node and waits until it listens.

@@ -16,7 +16,7 @@ struct Recorded {
 #[test]
 fn journals_jobs_and_a_waiting_deletion_open_and_go_on() {
     let (directory, Recorded { settings, unix_s, mut reads }) = unpack("v4-backups");
-    let cluster = Cluster::in_directory(directory, 4, &settings);
+    let cluster = Cluster::listed_in(directory, 4, &settings);
     let _nodes = start_at(&cluster, unix_s, &["--archive=data-0/archive"]);
     compare(&cluster, &reads);
 

@@ -15,7 +15,7 @@ struct Recorded {
 #[test]
 fn sampled_counts_open_and_become_exact() {
     let (directory, Recorded { settings, unix_s, items }) = unpack("v5-counts");
-    let cluster = Cluster::in_directory(directory, 4, &settings);
+    let cluster = Cluster::listed_in(directory, 4, &settings);
     set_clocks(&cluster, unix_s);
     let _node = cluster.start(0, &["--inject-faults=clock.toml"]);
     for table in ["stored", "logged"] {

@@ -16,7 +16,7 @@ struct Recorded {
 fn outboxes_users_and_policies_open_and_go_on() {
     let regions = ["east", "west"].map(|name| {
         let (directory, Recorded { settings, unix_s, scan }) = unpack(&format!("v5-{name}"));
-        let cluster = Cluster::in_directory(directory, 4, &settings);
+        let cluster = Cluster::listed_in(directory, 4, &settings);
         set_clocks(&cluster, unix_s);
         std::fs::write(cluster.path("secret"), "s".repeat(32)).unwrap();
         (cluster, scan)

@@ -31,7 +31,7 @@ fn changes(records: &[Value]) -> Vec<String> {
 
 fn opens_with_everything(engine: &str) {
     let (directory, recorded) = unpack::<Recorded>(&format!("v3-partitions-{engine}"));
-    let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
+    let cluster = Cluster::listed_in(directory, 4, &recorded.settings);
     assert!(cluster.path(format!("data-0/store.{engine}")).exists());
     let _nodes = start_at(&cluster, recorded.unix_s + 60, &[]);
     // The scans match only once the committed transactions are finished.

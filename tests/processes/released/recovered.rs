@@ -3,8 +3,7 @@
 //! `make_release_fixture.py` describes them.
 
 use super::{Read, covers, set_clocks, unpack};
-use crate::cluster::{Cluster, Node, eventually};
-use crate::members::KEYS;
+use crate::cluster::{Cluster, KEYS, Node, eventually};
 use ringleader_client::{Access, Native, Outcome};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -31,7 +30,7 @@ struct Region {
 impl Region {
     fn unpack(fixture: &str) -> Self {
         let (directory, recorded) = unpack::<Recorded>(fixture);
-        let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
+        let cluster = Cluster::listed_in(directory, 4, &recorded.settings);
         set_clocks(&cluster, recorded.unix_s);
         std::fs::write(cluster.path("secret"), "s".repeat(32)).unwrap();
         Self { cluster, recorded }

@@ -13,14 +13,13 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 /// Each program with its package.
-const PROGRAMS: [(&str, &str); 8] = [
+const PROGRAMS: [(&str, &str); 7] = [
     ("jepsen", "jepsen-harness"),
     ("lincheck", "ringleader-lincheck"),
     ("model", "ringleader-catalog"),
     ("prove", "ringleader-refinement"),
     ("ringleader", "ringleader"),
     ("simulate", "ringleader-sim"),
-    ("simulate-dynamo", "ringleader-sim"),
     ("verify", "jepsen-harness"),
 ];
 

@@ -89,7 +89,8 @@ spec:
               done=/var/lib/ringleader/last-repair
               if [ -n "$REPAIR" ] && [ "`cat $done 2>/dev/null`" != "$POD_UID $REPAIR" ]; then
                 case $REPAIR in -*) flags=$REPAIR ;; *) flags= ;; esac
-                ringleader repair {{ $config }} $flags
+                case $flags in --keep-store*|--use-store*) command=recover ;; *) command=repair ;; esac
+                ringleader $command {{ $config }} $flags
                 printf %s "$POD_UID $REPAIR" > $done
               fi
               exec ringleader serve {{ $config }}

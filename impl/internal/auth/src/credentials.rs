@@ -12,15 +12,13 @@
 //! deliberate:
 //!
 //! * A profile with an empty key or secret is skipped with a warning, like one that lacks either.
-//! * The first release ignored indentation and took `[DEFAULT]` for a profile, and its files still work: a
-//!   complete `[DEFAULT]` counts as a profile, and a file that yields no key is read again without
-//!   continuation lines.
+//! * A complete `[DEFAULT]` counts as a profile.
 
 mod ini;
 #[cfg(test)]
 mod tests;
 
-use ini::{Indentation, Section};
+use ini::Section;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -72,12 +70,7 @@ impl Credentials {
     }
 
     fn parse_with_warnings(text: &str) -> Result<(Self, Vec<String>), String> {
-        let (mut credentials, mut warnings) = Self::read(text, Indentation::Continues)?;
-        if credentials.keys.is_empty()
-            && let Ok(lenient) = Self::read(text, Indentation::Ignored)
-        {
-            (credentials, warnings) = lenient;
-        }
+        let (credentials, warnings) = Self::read(text)?;
         if credentials.keys.is_empty() {
             let none = || format!("no section has {KEY} and {SECRET}");
             return Err(warnings.into_iter().next().unwrap_or_else(none));
@@ -85,8 +78,8 @@ impl Credentials {
         Ok((credentials, warnings))
     }
 
-    fn read(text: &str, indentation: Indentation) -> Result<(Self, Vec<String>), String> {
-        let sections = ini::parse(text, indentation)?;
+    fn read(text: &str) -> Result<(Self, Vec<String>), String> {
+        let sections = ini::parse(text)?;
         let (mut credentials, mut warnings) = (Self::default(), Vec::new());
         let (defaults, profiles): (Vec<_>, Vec<_>) =
             sections.iter().partition(|it| it.name == DEFAULTS);

@@ -25,6 +25,7 @@ const INHERITED: &[&str] = &[
     "heartbeat_interval_ms",
     "index_lag_ms",
     "kv_",
+    "log_copies",
     "rebalance",
     "region",
     "split_",

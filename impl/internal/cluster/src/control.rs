@@ -83,6 +83,7 @@ pub fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn LoadAd
     policy.home_groups = config.groups;
     // The local value applies until the cluster has recorded its settings.
     policy.home_copies = config.copies.unwrap_or(0);
+    policy.log_copies = config.log_copies.unwrap_or(0);
     policy.rebalance = config.rebalance;
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
     policy.configured = configured.map(ReplicaId).collect();

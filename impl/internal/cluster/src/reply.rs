@@ -69,7 +69,6 @@ open_enum! {
         Planned = "planned",
         NotNeeded = "not needed",
         Refused = "refused",
-        NotLeader = "not leader",
         NotUnderstood = "not understood",
         /// The change may or may not take effect.
         Unknown = "unknown",
@@ -116,8 +115,8 @@ mod tests {
     fn a_refusal_has_an_outcome_only_if_one_is_given() {
         assert_eq!(body(&Refused::new("no")), r#"{"reason":"no","version":1}"#);
         assert_eq!(
-            body(&Refused::with_outcome(Outcome::NotLeader, "no")),
-            r#"{"outcome":"not leader","reason":"no","version":1}"#
+            body(&Refused::with_outcome(Outcome::NotNeeded, "no")),
+            r#"{"outcome":"not needed","reason":"no","version":1}"#
         );
     }
 

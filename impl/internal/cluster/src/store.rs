@@ -16,12 +16,12 @@
 //! ```
 //!
 //! A lost log may have held a vote or an acknowledged entry, and an empty log looks like that of a
-//! new node. A store is therefore created only on request (`--bootstrap`), and a node without a
-//! store does not start.
+//! new node. A store is therefore created only for a node that has just got a new id, by joining a
+//! cluster or by founding one.
 //!
 //! `node.toml` marks a store as complete. The log is created before it, and the tables after it. A
 //! directory with an empty log, no tables and no `node.toml` is therefore left over from an
-//! interrupted first start. Such a node has promised nothing to its peers, and `--bootstrap`
+//! interrupted first start. Such a node has promised nothing to its peers, and its next start
 //! resumes creating the store.
 
 pub mod aside;
@@ -99,13 +99,13 @@ pub struct Store {
 impl Store {
     /// Opens, or makes, the store of a node.
     pub fn open(config: &Config, start: Start, faults: Option<&Injected>) -> Result<Self, Failure> {
+        if start == Start::First {
+            create(config)?;
+        }
         let directory = Directory(&config.data_dir);
         let expected = Marker::of(config);
         let master = encryption::master_keys(config)?;
         let key = directory.read_key(master.as_ref())?;
-        if start == Start::First {
-            directory.make(config, master.as_ref(), key.clone())?;
-        }
         let identity = directory.check_identity(&expected, key.as_ref())?;
         let key = master.map(|master| conversion::run(config, &master)).transpose()?;
         let engine = engine::of(config)?;
@@ -130,6 +130,12 @@ impl Store {
         reserved_id::release(&config.data_dir)?;
         Ok(Self { wal, recovered, shared, identity, space })
     }
+}
+
+/// Creates the empty log and the `node.toml` of a new node. Opening the store adds the tables.
+pub fn create(config: &Config) -> Result<(), Failure> {
+    let (directory, master) = (Directory(&config.data_dir), encryption::master_keys(config)?);
+    directory.make(config, master.as_ref(), directory.read_key(master.as_ref())?)
 }
 
 fn wal_options(owner: u8) -> wal::Options {
@@ -296,7 +302,7 @@ impl Directory<'_> {
         let identity = &Marker::of(config);
         if files().exists(&self.identity()) {
             return Err(Failure::Configuration(format!(
-                "{} holds a store already: start without --bootstrap, which is for the first start",
+                "{} holds a store already",
                 self.0.display()
             )));
         }
@@ -410,17 +416,11 @@ impl Directory<'_> {
 
     /// Returns the error for a start in a directory that has no store, or only an unfinished one.
     fn unmade(&self) -> Failure {
-        if files().exists(&self.log()) {
-            return self.failed(
-                "the first start of this node did not finish:",
-                "nothing is lost, start it with --bootstrap again",
-            );
-        }
         self.failed(
             "there is no store:",
             format!(
-                "if this node has never been started, start it with --bootstrap; if it has, what \
-                 it voted and acknowledged is lost, and it must not start: {REPAIR_ADVICE}"
+                "a new node needs the setting `join`, and a new cluster also `ringleader init`; if this node \
+                 has run before, what it voted and acknowledged is lost: {REPAIR_ADVICE}"
             ),
         )
     }
@@ -462,7 +462,7 @@ mod tests {
         let config = config(directory.path(), 0);
         let wiped = refused(&config, Start::Again);
         assert!(matches!(&wiped, Failure::Storage(_)), "{wiped}");
-        assert!(wiped.to_string().contains("--bootstrap"), "{wiped}");
+        assert!(wiped.to_string().contains("needs the setting `join`"), "{wiped}");
         assert!(!exists(&config.data_dir), "a refused start leaves nothing behind");
     }
 
@@ -521,7 +521,7 @@ mod tests {
             interrupt(&directory);
             assert!(!exists(&config.data_dir));
             let unmade = refused(&config, Start::Again).to_string();
-            assert!(unmade.contains("--bootstrap"), "{step}: {unmade}");
+            assert!(unmade.contains("there is no store"), "{step}: {unmade}");
             drop(made(&config));
             assert!(Store::open(&config, Start::Again, None).is_ok(), "{step}");
         }
@@ -535,7 +535,7 @@ mod tests {
         let [store, unfinished] =
             ["store.lsm", "store.lsm.unfinished"].map(|it| config.data_dir.join(it));
         fs::rename(store, unfinished).unwrap();
-        assert!(refused(&config, Start::First).to_string().contains("start without --bootstrap"));
+        assert!(refused(&config, Start::First).to_string().contains("holds a store already"));
         assert!(Store::open(&config, Start::Again, None).is_ok());
     }
 

@@ -60,10 +60,6 @@ macro_rules! settings {
         pub struct Flags {
             $($(#[doc = $required_doc])+ #[arg $required_arg] $required: Option<$required_type>,)*
             $($(#[doc = $doc])+ #[arg $arg] $(#[serde $serde])? $name: Option<$type>,)*
-            /// Whether `serve` was given `--bootstrap`.
-            #[arg(skip)]
-            #[serde(skip)]
-            pub bootstrap: bool,
         }
 
         /// The default of each setting that has one.

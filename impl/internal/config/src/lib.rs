@@ -122,13 +122,12 @@ impl Config {
         let text =
             path.map(ringleader_system::read_text).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
-        let bootstrap = flags.bootstrap;
         // Convert the flags to TOML. Flags that were not given are left out, and a path that is not
         // UTF-8 is an error.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
         let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
-        let config = Self::extract(settings.clone(), bootstrap)
-            .map_err(|error| unusable(&one_line(*error)))?;
+        let config =
+            Self::extract(settings.clone()).map_err(|error| unusable(&one_line(*error)))?;
         let config =
             config.in_cluster(|name| settings.contains(name)).map_err(|it| unusable(&it))?;
         config.check().map_err(|error| unusable(&error))?;

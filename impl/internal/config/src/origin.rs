@@ -5,13 +5,13 @@
 //! |---|---|---|
 //! | `joined.toml` | a joined node | placeholders, because the cluster assigns the real values |
 //! | `founded.txt` | node 0 of a cluster that `init` has founded | the same placeholders, which are correct for this node |
-//! | another store | a configured node | the configuration, or `node.toml` if it has `join` and no `replicas` |
-//! | no store | a new node if `join` is set, else a configured one | placeholders for a new node, else the configuration |
+//! | another store | a listed member of a cluster that an earlier release founded | the configuration, or `node.toml` if it has `join` and no `replicas` |
+//! | no store | a new node if `join` is set, else a listed member that needs a repair | placeholders for a new node, else the configuration |
 
 use super::address::Address;
 use super::placement::{JOINED, has_joined};
 use super::toml_format::Toml;
-use super::{Config, Replica};
+use super::{Config, Flags, Replica};
 use figment::Figment;
 use figment::providers::Format;
 use ringleader_system::files;
@@ -26,9 +26,8 @@ const MARKER: &str = "node.toml";
 type Extracted = Result<Config, Box<figment::Error>>;
 
 impl Config {
-    /// Builds the configuration from `settings`, according to the node's origin. `bootstrap` is
-    /// whether the node was started with `--bootstrap`.
-    pub(super) fn extract(settings: Figment, bootstrap: bool) -> Extracted {
+    /// Builds the configuration from `settings`, according to the node's origin.
+    pub(super) fn extract(settings: Figment) -> Extracted {
         let data_dir = settings.extract_inner::<PathBuf>("data_dir").unwrap_or_default();
         let has = |name| files().exists(&data_dir.join(name));
         let has_seeds = has_seeds(&settings);
@@ -38,24 +37,19 @@ impl Config {
         if has(FOUNDED) && (has_seeds || has(MARKER)) {
             return unlisted(settings, "copies = 3");
         }
-        if !has_seeds {
-            return Ok(settings.extract()?);
+        if has_seeds {
+            return if has(MARKER) {
+                configured(settings, &data_dir)
+            } else {
+                unlisted(settings, "")
+            };
         }
-        if has(MARKER) {
-            return configured(settings, &data_dir);
+        // Report a malformed file first, because it seems to contain no setting at all.
+        settings.extract::<Flags>()?;
+        if !settings.contains("id") && !settings.contains("replicas") {
+            return Err(Box::new("join: name the peer addresses of the cluster's nodes".into()));
         }
-        match settings.extract::<Self>() {
-            Ok(config) if bootstrap && config.is_listed_founder() => Ok(config),
-            Ok(_) | Err(_) => unlisted(settings, ""),
-        }
-    }
-
-    /// Returns whether this node is one of several initial members, and runs at the address that
-    /// `replicas` lists for it. The address tells a founder from a new node that was given a copy
-    /// of the founder's file.
-    pub fn is_listed_founder(&self) -> bool {
-        let members = self.first_members();
-        members.len() > 1 && members.contains(&self.id) && self.own_address() == self.advertised()
+        Ok(settings.extract()?)
     }
 
     /// Returns the current address of a node that may have moved. Its entry in `replicas` is used
@@ -76,6 +70,12 @@ impl Config {
         }
         self
     }
+}
+
+/// Returns whether a directory holds the store of a listed member.
+pub fn is_listed(data_dir: &Path) -> bool {
+    let has = |name| files().exists(&data_dir.join(name));
+    has(MARKER) && !has(FOUNDED) && !has(JOINED)
 }
 
 /// Builds the configuration of a node that is not listed in any `replicas`. `defaults` is TOML for
@@ -153,8 +153,8 @@ mod tests {
         std::fs::write(directory.path().join("joined.toml"), stored).unwrap();
         let addresses = "api_address = '127.0.0.1:27412'\npeer_address = '127.0.0.1:27413'";
         let settings = Figment::from(Toml::string(addresses)).merge(("data_dir", directory.path()));
-        let config = Config::extract(settings.clone(), false).unwrap();
+        let config = Config::extract(settings.clone()).unwrap();
         assert_eq!((config.heal_after, config.lease), (301, false));
-        assert!(Config::extract(settings.merge(("lease", true)), false).unwrap().lease);
+        assert!(Config::extract(settings.merge(("lease", true))).unwrap().lease);
     }
 }

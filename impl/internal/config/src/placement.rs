@@ -14,6 +14,9 @@ const ZONE_LENGTH_MAX: usize = 64;
 
 const WEIGHT_MAX: u32 = 10_000;
 
+/// The upper limit for `log_copies`. Two of the copies always hold the tables.
+const LOG_COPIES_MAX: usize = REPLICAS_MAX - 2;
+
 /// The lower limit for `split_bytes`. With less, a partition would split every few items.
 const SPLIT_BYTES_MIN: u64 = 1024;
 
@@ -45,6 +48,9 @@ impl Config {
         }
         if let Some(found) = self.copies.filter(|&it| !(1..=REPLICAS_MAX).contains(&it.into())) {
             return Err(format!("copies: {found} is not between 1 and {REPLICAS_MAX}"));
+        }
+        if let Some(found) = self.log_copies.filter(|&it| usize::from(it) > LOG_COPIES_MAX) {
+            return Err(format!("log_copies: {found} is more than {LOG_COPIES_MAX}"));
         }
         let own = self.advertised();
         if !self.join.is_empty() && own.parse().is_ok_and(|it: Address| it.is_wildcard()) {

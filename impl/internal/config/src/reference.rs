@@ -48,5 +48,5 @@ fn the_example_of_the_reference_is_a_valid_configuration() {
     let page = page();
     let example = page.split("```").nth(1).unwrap().strip_prefix("toml").unwrap();
     let settings = figment::Figment::new().merge(Toml::string(example));
-    assert_eq!(Config::extract(settings, false).unwrap().check(), Ok(()));
+    assert_eq!(Config::extract(settings).unwrap().check(), Ok(()));
 }

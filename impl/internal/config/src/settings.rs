@@ -18,8 +18,8 @@ use std::path::PathBuf;
 
 settings! {
     required {
-        /// The id of a listed member.
-        #[arg(long, value_name = "N", env = "RINGLEADER_ID", hide = true)]
+        /// The id of a listed member of a cluster that an earlier release founded.
+        #[arg(long, value_name = "N", env = "RINGLEADER_ID")]
         id: u8,
         /// The directory of the node's log and tables.
         #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_DATA_DIR")]
@@ -122,12 +122,10 @@ settings! {
         /// Whether a leader serves strong reads under a lease, without a round of messages.
         #[arg(long, value_name = "true|false", env = "RINGLEADER_LEASE")]
         lease: bool = false,
-        /// The ids of the members with which the group began. They never change, and the default is all replicas. Any
-        /// other replica starts empty and waits until `ringleader members` adds it.
+        /// The ids of the listed members with which the cluster began; all replicas by default. They never change.
         #[arg(skip)]
         members: BTreeSet<u8>,
-        /// The ids of the present and future replicas that hold a log and no tables. They vote and their copies count,
-        /// but they never lead. A replica's kind never changes.
+        /// The ids of the listed members that hold a log and no tables. They never change.
         #[omit_if = "BTreeSet::is_empty"]
         #[arg(skip)]
         log_replicas: BTreeSet<u8> = BTreeSet::new(),
@@ -138,6 +136,10 @@ settings! {
         /// How many copies of the data a new cluster keeps; 3 by default. `ringleader settings` changes it later.
         #[arg(long, value_name = "N", env = "RINGLEADER_COPIES")]
         copies: u8,
+        // They vote and count toward write quorums, but never lead.
+        /// How many of the copies hold only the log, and no tables.
+        #[arg(long, value_name = "N", env = "RINGLEADER_LOG_COPIES")]
+        log_copies: u8,
         /// Join the cluster, and find it again, through these API or peer addresses or DNS names.
         #[omit_if = "Vec::is_empty"]
         #[arg(long, value_name = "ADDRESS,...", env = "RINGLEADER_JOIN")]

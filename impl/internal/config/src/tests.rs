@@ -92,8 +92,10 @@ fn what_is_wrong_is_named() {
     let logs = |ids| load(&format!("log_replicas = {ids}\n{GOOD}")).unwrap_err();
     assert_eq!(logs("[0, 1]"), "log_replicas: no member is left to hold the tables");
     assert_eq!(logs("[64]"), "log_replicas: id 64 is not below 64");
+    assert_eq!(with("log_copies = 6"), "log_copies: 6 is more than 5");
+    assert!(load("data_dir = \"data\"").unwrap_err().starts_with("join: name the peer addresses"));
     let slow = format!("heartbeat_interval_ms = 200\n{GOOD}");
     let expected = "election_timeout_ms: 300 is less than two heartbeats of 200 ms";
     assert_eq!(load(&slow).unwrap_err(), expected);
-    assert!(load("id = ").is_err());
+    assert!(load("id = ").unwrap_err().contains("line 1"));
 }

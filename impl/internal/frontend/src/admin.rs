@@ -3,7 +3,7 @@
 //! Health, status, partitions and metrics are open to every client, because they show table names
 //! but no items.
 //!
-//! The flight recording, backups, drains and membership changes are *administrative* routes. They
+//! The flight recording, backups, drains and recoveries are *administrative* routes. They
 //! are served only to clients on the node's own machine, and never to a web page. If `credentials`
 //! is set, the request must also be signed with a key that is allowed the route's action.
 
@@ -14,7 +14,6 @@ mod clock;
 mod drain;
 mod flight;
 mod health;
-mod members;
 mod metrics;
 mod page;
 mod partitions;
@@ -107,12 +106,6 @@ impl Server {
                 Ok(()) => flight::answer(service, query).await,
                 Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
             },
-            (&Method::POST, "/ringleader/members") => {
-                activity.set_busy(authorized.is_ok());
-                let (status, text) = members::answer(service, query, authorized).await;
-                activity.set_busy(false);
-                plain(status, "application/json", text)
-            }
             (&Method::GET | &Method::POST, "/ringleader/recover") => {
                 activity.set_busy(authorized.is_ok());
                 let (status, text) = Box::pin(recover::answer(

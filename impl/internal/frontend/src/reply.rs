@@ -3,7 +3,6 @@
 //! The replies about clocks, settings, health, regions and backups are in the `reply` modules of
 //! the crates that build them. `ringleader_cluster::reply` has the parts that all replies share.
 
-pub mod members;
 pub mod partitions;
 pub mod recover;
 pub mod status;

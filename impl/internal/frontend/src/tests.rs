@@ -295,9 +295,9 @@ fn a_body_over_the_limit_is_refused_however_it_is_sent() {
 }
 
 #[test]
-fn no_page_changes_the_members() {
+fn no_page_drains_a_node() {
     with_node(|address| async move {
-        let request = b"POST /ringleader/members?remove=0 HTTP/1.1\r\nhost: test\r\n\
+        let request = b"POST /ringleader/drain?node=0 HTTP/1.1\r\nhost: test\r\n\
                         origin: http://elsewhere\r\nconnection: close\r\n\r\n";
         let answer = exchange(address, request).await;
         assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");

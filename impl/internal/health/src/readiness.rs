@@ -112,7 +112,7 @@ impl Monitor {
                 "the replica has stopped: an invariant is broken"
             }
             Some(it) if it.is_of_another_kind => {
-                "log_replicas: its group takes it for the other kind; remove it, and use a new id"
+                "log_replicas: its group takes it for the other kind; drain it, and let an empty node join"
             }
             Some(it) if it.leader.is_some() || can_elect && is_electing => return Ok(()),
             Some(_) => "no leader is known",

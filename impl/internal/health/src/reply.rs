@@ -99,11 +99,11 @@ pub struct Drain {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GroupCounts {
-    pub(super) total: usize,
+    pub total: usize,
     /// The number of groups without a leader. It is optional so that a command does not take a
     /// missing member for zero.
     pub without_leader: Option<usize>,
-    pub(super) short_of_copies: usize,
+    pub short_of_copies: usize,
 }
 
 /// The state of the ring of Dynamo mode.

@@ -15,7 +15,7 @@ use ringleader_node::founding::{self, Obstacle, Progress};
 use ringleader_system::exit::Failure;
 use ringleader_system::{Listener, Random, files, process};
 use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -135,19 +135,34 @@ pub(super) async fn join_or_found(
     peers: &Listener,
 ) -> Result<(Option<Joined>, bool), Failure> {
     let mark = config.data_dir.join(FOUNDED);
-    let unusable = |error| Failure::Storage(format!("storage {}: {error}", mark.display()));
     let is_empty = !store::has_remains(&config.data_dir);
     if is_empty && files().exists(&mark) {
-        files().remove_file(&mark).map_err(unusable)?;
+        files().remove_file(&mark).map_err(|it| unusable_mark(&config.data_dir, &it))?;
     }
     let (cluster, tls) = outsider(config)?;
+    // A founder holds the first copy of the tables, which a node with weight 0 should not.
+    let is_last_choice = config.weight == 0;
     tokio::select! {
         biased;
         joined = Box::pin(Joined::obtain(config)) => return Ok((joined?, false)),
-        () = founding::wait(peers, cluster, tls, &config.join), if is_empty => {}
+        () = founding::wait(peers, cluster, tls, &config.join, is_last_choice), if is_empty => {}
     }
     tracing::info!("founding a cluster");
-    let text = "`ringleader init` made this node the founder of its cluster.\n";
-    store::write_durably(&config.data_dir, FOUNDED, text).map_err(unusable)?;
+    mark_founder(&config.data_dir)?;
     Ok((None, true))
+}
+
+/// Records in an empty data directory that its node founds a cluster. The store is created next.
+///
+/// The caller must know that no other node founds the same cluster. `init` ensures that by locking
+/// all nodes, and `dev` and `local` by locking the directory that holds them all.
+pub(super) fn mark_founder(data_dir: &Path) -> Result<(), Failure> {
+    let text = "`ringleader init` made this node the founder of its cluster.\n";
+    let created = files().create_directories(data_dir);
+    let written = created.and_then(|()| store::write_durably(data_dir, FOUNDED, text));
+    written.map_err(|it| unusable_mark(data_dir, &it))
+}
+
+fn unusable_mark(data_dir: &Path, error: &std::io::Error) -> Failure {
+    Failure::Storage(format!("storage {}: {error}", data_dir.join(FOUNDED).display()))
 }

@@ -1,5 +1,4 @@
-//! `serve --join`: a node that is not listed in any configuration asks a running cluster to assign
-//! it an id.
+//! `serve --join`: an empty node asks a running cluster to assign it an id.
 //!
 //! The answer is stored in `DATA_DIR/joined.toml` before the store is created. The replicas of a
 //! joined node are tied to the id of its store, so it is always safe for such a node to start over
@@ -53,16 +52,12 @@ pub(super) struct Joined {
 
 impl Joined {
     /// Returns the join record from the data directory. If there is none and the configuration asks
-    /// to join, joins the cluster and stores the new record. Returns `None` for a node that the
-    /// configuration lists.
+    /// to join, joins the cluster and stores the new record. Returns `None` for a founder.
     pub(super) async fn obtain(config: &Config) -> Result<Option<Self>, Failure> {
         if let Some(joined) = Self::read(config)? {
             return Ok(Some(joined));
         }
-        if config.join.is_empty()
-            || store::has_remains(&config.data_dir)
-            || config.is_listed_founder()
-        {
+        if config.join.is_empty() || store::has_remains(&config.data_dir) {
             return Ok(None);
         }
         // Create the directory first, so that the cluster does not register a node that then cannot

@@ -65,8 +65,8 @@ pub(super) async fn contradicted(config: &Config, node: &Node<NodeState>) -> Nod
     }
 }
 
-/// Detects that this founder has been wiped, by asking the control plane whether it ran with
-/// another store before. If so, returns a reachable peer.
+/// Detects that this founder runs on a copy from before its store had a cluster id, by asking the
+/// control plane whether it ran with another store. If so, returns a reachable peer.
 ///
 /// The usual data-loss detection fails once all other nodes in the founder's `replicas` have new
 /// ids, because no peer accepts the founder as a node. It can still connect as a client.

@@ -1,7 +1,7 @@
 //! `ringleader repair`: builds a new store for a stopped node by copying from the leaders of its
 //! groups.
 //!
-//! The command copies only the home groups whose membership the operator manages. The control plane
+//! The command copies only the home groups that still have their listed members. The control plane
 //! notices that the store is new, and replaces all other replicas of the node.
 
 use super::discard::{self, Need};
@@ -67,22 +67,12 @@ pub(crate) struct Arguments {
     /// How long to keep retrying while no peer provides a copy.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     wait: u64,
-    /// The same as `recover --keep-store`.
-    #[arg(long, hide = true)]
-    keep_store: bool,
-    /// The same as `recover --use-store`.
-    #[arg(long, value_name = "DIRECTORY", conflicts_with = "keep_store", hide = true)]
-    use_store: Option<PathBuf>,
     #[command(flatten)]
     flags: Flags,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let Arguments { config: path, flags, .. } = arguments;
-    if arguments.keep_store || arguments.use_store.is_some() {
-        return use_outdated_store(path, flags, arguments.use_store.as_deref());
-    }
-    let config = load(path, flags)?;
+    let config = load(&arguments.config, &arguments.flags)?;
     on_store(&config, repair(&config, Duration::from_secs(arguments.wait)))
 }
 
@@ -260,7 +250,7 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     if let Err(obstacle) = store::encryption::check_old_stores(config) {
         print(&format!("before the node can start: {obstacle}"));
     }
-    print(&format!("node {id} is repaired: start it without --bootstrap"));
+    print(&format!("node {id} is repaired: start it"));
     let nodes = peers.control.get().map(Registry::nodes).unwrap_or_default();
     if nodes
         .iter()

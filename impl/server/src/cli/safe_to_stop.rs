@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
     endpoint: String,
     /// Keep asking for this long, until the answer is yes.
-    #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 0)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     timeout: u64,
     /// Print the result as one JSON document.
     #[arg(long)]

@@ -41,14 +41,10 @@ use tokio::task::LocalSet;
 `ringleader config` takes the same settings and prints those in effect.
 RINGLEADER_LOG=debug logs more. Exit codes: 0 stopped on request, 2 configuration,
 3 the cluster to join does not answer, 4 storage.")]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct Arguments {
     /// The node's configuration, in TOML. A node that joins needs none.
     #[arg(long, value_name = "FILE", required_unless_present_any = ["join", "data_dir"])]
     config: Option<PathBuf>,
-    /// Create the store of a listed member, at its first start only. A node that lost its store needs `repair`.
-    #[arg(long, hide = true)]
-    bootstrap: bool,
     /// Stop when standard input ends, that is, when the parent process is gone.
     #[arg(long)]
     stop_with_stdin: bool,
@@ -68,14 +64,12 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    pub(super) fn new(config: PathBuf, bootstrap: bool) -> Self {
-        Self { config: Some(config), bootstrap, ..Self::default() }
+    pub(super) fn new(config: PathBuf) -> Self {
+        Self { config: Some(config), ..Self::default() }
     }
 
     pub(super) fn load(&self) -> Result<Config, Failure> {
-        let mut flags = self.flags.clone();
-        flags.bootstrap = self.bootstrap;
-        Config::load_optional(self.config.as_deref(), &flags)
+        Config::load_optional(self.config.as_deref(), &self.flags)
     }
 
     /// Returns a function that loads and checks the configuration as the node's next start would.
@@ -210,9 +204,8 @@ pub(super) async fn serve(
         None if founds => arguments.load()?,
         None => config.clone(),
     };
-    let is_first =
-        if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
-    if is_first && joined.is_some() {
+    let is_first = joined.is_some() && !store::exists(&config.data_dir);
+    if is_first {
         // Its replicas and dots are tied to the id of its store, so an empty one forgets nothing.
         store::runs::renew(
             &config.data_dir,

@@ -1,7 +1,5 @@
 //! The subcommands that a simulator runs as simulated processes. Each reads a configuration file
 //! and behaves like the real subcommand, except that it does not touch signals or process limits.
-//!
-//! This module is not part of the stable interface.
 
 pub use ringleader_archive::bucket::{
     Bucket, Error as BucketError, Opener, Reply, substitute_buckets,
@@ -32,14 +30,9 @@ pub type Started = Box<dyn FnOnce(&Node<NodeState>)>;
 
 /// Runs `ringleader serve`. The completion of `stop` takes the place of SIGTERM.
 #[must_use]
-pub fn serve(
-    config: PathBuf,
-    bootstrap: bool,
-    started: Started,
-    stop: LocalBoxFuture<&'static str>,
-) -> Command {
+pub fn serve(config: PathBuf, started: Started, stop: LocalBoxFuture<&'static str>) -> Command {
     Box::pin(async move {
-        let arguments = serve::Arguments::new(config, bootstrap);
+        let arguments = serve::Arguments::new(config);
         let config = arguments.load()?;
         let ready = Box::new(|node: &Node<NodeState>| {
             started(node);

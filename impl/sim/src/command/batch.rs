@@ -11,7 +11,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs the seeds, and stops after the first seed whose report satisfies `is_last`. Returns the
 /// reports in seed order.
-pub fn run_seeds<R: Send>(
+pub(crate) fn run_seeds<R: Send>(
     seeds: Range<u64>,
     threads: NonZeroUsize,
     run: impl Fn(u64) -> R + Sync,

@@ -1,14 +1,11 @@
 //! The `simulate` program. It runs a range of seeds, and draws a diagram of the first seed that
 //! fails.
 
-pub mod batch;
+mod batch;
 mod dynamo;
-#[cfg(feature = "server")]
 mod server;
 
 use crate::admission;
-#[cfg(feature = "server")]
-use crate::server::Preset;
 use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser};
 use std::collections::BTreeMap;
@@ -17,13 +14,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The exit code when all checks pass.
-pub const HOLDS: u8 = 0;
+const HOLDS: u8 = 0;
 /// The exit code when a check fails.
-pub const VIOLATED: u8 = 1;
+const VIOLATED: u8 = 1;
 /// The exit code for invalid arguments.
 const UNUSABLE: u8 = 2;
 /// The exit code when no check failed, but a run was undecided or a kind of fault never occurred.
-pub const VOID: u8 = 3;
+const VOID: u8 = 3;
 
 /// Run whole servers on a simulated network, disks and clocks. Each
 /// seed injects faults, lets the cluster recover, and checks the client history.
@@ -65,19 +62,14 @@ struct Arguments {
 #[derive(clap::Subcommand)]
 enum Other {
     /// Simulate whole nodes and routers, through the whole API and under every fault.
-    #[cfg(feature = "server")]
     Server(server::Arguments),
-    /// The same as `server --preset hosts`.
-    #[cfg(feature = "server")]
-    Hosts(server::Arguments),
     /// Simulate Dynamo mode. Exits with 1 if a guarantee or a bound does not hold.
     #[command(subcommand)]
     Dynamo(dynamo::Command),
 }
 
 /// Returns the command with which the user started this program.
-#[must_use]
-pub fn program() -> &'static str {
+fn program() -> &'static str {
     // The alias exists only in a checkout, where cargo starts this program.
     let is_alias =
         std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
@@ -96,21 +88,6 @@ pub fn simulate() -> ExitCode {
     }
 }
 
-/// Runs `simulate-dynamo`, the earlier name of `simulate dynamo`.
-///
-/// # Errors
-///
-/// If a guarantee or a bound does not hold.
-pub fn simulate_dynamo() -> Result<()> {
-    /// Simulates Dynamo mode, as `simulate dynamo` does. Exits with 1 if a guarantee or a bound does not hold.
-    #[derive(Parser)]
-    struct DynamoArguments {
-        #[command(subcommand)]
-        command: dynamo::Command,
-    }
-    dynamo::run(DynamoArguments::parse().command)
-}
-
 impl Arguments {
     fn run(&self) -> Result<u8> {
         if let Some(shell) = self.completions {
@@ -120,13 +97,8 @@ impl Arguments {
             std::io::stdout().write_all(&script)?;
             return Ok(HOLDS);
         }
-        #[cfg(feature = "server")]
         if let Some(Other::Server(arguments)) = &self.other {
-            return arguments.run(Preset::All);
-        }
-        #[cfg(feature = "server")]
-        if let Some(Other::Hosts(arguments)) = &self.other {
-            return arguments.run(Preset::Hosts);
+            return arguments.run();
         }
         if let Some(Other::Dynamo(command)) = &self.other {
             let ran =

@@ -1,5 +1,5 @@
-//! Implements `simulate server` and its preset `simulate hosts`. They simulate whole servers for a
-//! range of seeds, then shrink the first failing seed and draw a diagram of it.
+//! Implements `simulate server`. It simulates whole servers for a range of seeds, then shrinks the
+//! first failing seed and draws a diagram of it.
 
 use super::batch::run_seeds;
 use super::{HOLDS, VIOLATED, VOID};
@@ -47,18 +47,15 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = OPERATIONS, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
     operations: u32,
     /// Which features the seeds choose from.
-    #[arg(long, value_enum)]
-    preset: Option<Preset>,
+    #[arg(long, value_enum, default_value = "all")]
+    preset: Preset,
     /// Encrypt the data at rest in every seed, and not only in a quarter of them.
     #[arg(long)]
     encrypted: bool,
     /// Run only the seeds whose settings or faults contain this text, such as `hung disk`,
-    /// `loss of several` or `theme: large`. Case is ignored. The option may be repeated.
-    #[arg(long, value_name = "TEXT", value_parser = with_present_terms)]
+    /// `loss of several` or `profile: large`. Case is ignored. The option may be repeated.
+    #[arg(long, value_name = "TEXT")]
     having: Vec<String>,
-    /// Has no effect: every violation fails its batch.
-    #[arg(long = "strict", hide = true)]
-    _strict: bool,
     /// How many threads to use. The result does not depend on it.
     #[arg(long, default_value = "1", value_name = "N")]
     threads: NonZeroUsize,
@@ -86,8 +83,8 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Write the full flight recordings of each seed's nodes to `seed-S` in this new directory, for `prove --recordings`
-    /// and `ringleader validate`. The runs then have no old disks, clones or disasters, and are neither shrunk nor
-    /// drawn. Seeds of several regions are skipped.
+    /// and `ringleader debug validate`. The runs then have no old disks, clones or disasters, and are neither
+    /// shrunk nor drawn. Seeds of several regions are skipped.
     #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["also", "story", "trace", "log_shrunk"])]
     recordings: Option<PathBuf>,
     /// Print one JSON document on standard output.
@@ -218,9 +215,8 @@ impl Arguments {
         if self.encrypted { plan.encrypted() } else { plan }
     }
 
-    /// Runs the batch, prints its results, and returns the exit code. `usual` is the subcommand's
-    /// default preset.
-    pub(crate) fn run(&self, usual: Preset) -> Result<u8> {
+    /// Runs the batch, prints its results, and returns the exit code.
+    pub(crate) fn run(&self) -> Result<u8> {
         let Self { seed: first, seeds, .. } = *self;
         ensure!(seeds > 0, "--seeds 0: at least one seed is needed");
         ensure!(
@@ -234,7 +230,7 @@ impl Arguments {
             opened.with_context(|| format!("cannot write {}", path.display()))?;
         }
         self.recordings.as_deref().map_or(Ok(()), create_directory)?;
-        let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
+        let (preset, start) = (self.preset, Instant::now());
         let reports = self.run_all(preset)?;
         if let Some(path) = &self.trace {
             write_trace(path, "")?;
@@ -349,11 +345,4 @@ impl Arguments {
         }
         Ok(story + "\n" + &diagram::text(&server::draw(&plan, self.story_steps)))
     }
-}
-
-/// Translates the words that releases used in a plan, so that a filter such as `--having 'theme: errors'` keeps working.
-#[expect(clippy::unnecessary_wraps, reason = "the form that clap takes")]
-fn with_present_terms(filter: &str) -> Result<String, std::convert::Infallible> {
-    let renamed = [("theme", "profile"), ("mishap", "failpoint")];
-    Ok(renamed.iter().fold(filter.to_lowercase(), |text, (old, new)| text.replace(old, new)))
 }

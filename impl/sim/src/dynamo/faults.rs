@@ -17,18 +17,17 @@ const FAULTS_END: u64 = 25 * SECOND;
 
 /// The statistics of a run that passed.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
-pub struct Summary {
+pub(crate) struct Summary {
     /// Requests that succeeded.
-    pub succeeded: u64,
+    pub(crate) succeeded: u64,
     /// Requests that failed, or whose coordinator crashed.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// Crashes of nodes.
-    pub crashes: u64,
+    pub(crate) crashes: u64,
     /// Hints that the nodes had received since their last start.
-    pub hints: u64,
+    pub(crate) hints: u64,
     /// Reads that had waited for a disk, since the nodes' last start.
-    pub misses: u64,
+    pub(crate) misses: u64,
 }
 
 struct Client {
@@ -69,7 +68,7 @@ fn token(number: u64) -> Token {
 ///
 /// # Errors
 /// Returns a description of the guarantee that was violated.
-pub fn run(seed: u64) -> Result<Summary, String> {
+pub(crate) fn run(seed: u64) -> Result<Summary, String> {
     let mut ring = Ring::default();
     (0..NODES - 1).for_each(|node| ring.allocate(member(node)));
     let mut layout = Layout::new(ring);

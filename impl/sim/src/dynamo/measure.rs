@@ -10,12 +10,11 @@ const VALUE_BYTES: usize = 100;
 
 /// The traffic with which anti-entropy repaired a node.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct RepairCost {
+pub(crate) struct RepairCost {
     /// The size of the keys and values of one replica.
-    pub data_bytes: u64,
+    pub(crate) data_bytes: u64,
     /// The size of all anti-entropy messages, in both directions, until the replicas agreed.
-    pub moved_bytes: u64,
+    pub(crate) moved_bytes: u64,
 }
 
 /// Measures the traffic that anti-entropy needs to repair a replica.
@@ -26,7 +25,7 @@ pub struct RepairCost {
 ///
 /// # Errors
 /// Fails if a write fails or the replicas do not converge.
-pub fn repair_cost(keys: u64, differences: u64) -> Result<RepairCost, String> {
+pub(crate) fn repair_cost(keys: u64, differences: u64) -> Result<RepairCost, String> {
     let mut ring = Ring::default();
     (0..2).for_each(|node| ring.allocate(member(node)));
     let mut table = Table::new("large", (2, 1, 2), Conflicts::Siblings);
@@ -90,8 +89,7 @@ pub fn repair_cost(keys: u64, differences: u64) -> Result<RepairCost, String> {
 ///
 /// In each round, every node starts one exchange. The order of the nodes is drawn at random for
 /// each trial.
-#[must_use]
-pub fn gossip_rounds(nodes: usize, samples: usize) -> Vec<u8> {
+pub(crate) fn gossip_rounds(nodes: usize, samples: usize) -> Vec<u8> {
     let mut rounds = Vec::new();
     let mut random = Random::new(nodes as u64);
     while rounds.len() < samples && nodes > 0 {

@@ -4,11 +4,12 @@ mod cluster;
 mod faults;
 mod measure;
 
-pub use faults::{Summary, run};
-pub use measure::{RepairCost, gossip_rounds, repair_cost};
+pub(crate) use faults::run;
+pub(crate) use measure::{gossip_rounds, repair_cost};
 
 #[cfg(test)]
 mod tests {
+    use super::faults::Summary;
     use super::*;
     use ringleader_protocols::dynamo::Gossip;
 

@@ -13,7 +13,9 @@ mod node;
 mod schedule;
 mod world;
 
-use crate::conditions::{Latency, MS, Network};
+pub use crate::conditions::{Latency, Network};
+
+use crate::conditions::MS;
 use crate::fault::FaultCounts;
 use crate::random::Random;
 use crate::violation::Violation;

@@ -261,7 +261,7 @@ impl<S: Scenario> World<S> {
     fn send(&mut self, from: ReplicaId, to: ReplicaId, message: &Command) -> Result<(), Violation> {
         let frame = || Frame::Machine(message.clone());
         let arrivals = if to.0 < self.settings.nodes {
-            self.network.send_frame(self.now, from, to, frame, &mut self.faults)?
+            self.network.send(self.now, from, to, frame, &mut self.faults)?
         } else {
             [None, None]
         };

@@ -361,7 +361,7 @@ fn a_table_does_not_split_while_one_of_its_two_copies_is_down() {
 }
 
 #[test]
-fn every_founder_in_turn_is_wiped_and_bootstrapped_again() {
+fn every_founder_in_turn_returns_to_its_empty_first_store() {
     on_founders(|world| async move {
         sleep_ms(3_000).await;
         for (machine, id) in world.machines().iter().zip(64..) {

@@ -99,14 +99,15 @@ impl Site {
             simulated::router(CONFIGURATION.into(), Box::pin(pending()))
         } else {
             lines.push(node_settings(ip));
-            let bootstrap = machine.role == Role::Founder && machine.id.get().is_none();
+            let is_first = machine.role == Role::Founder && machine.id.get().is_none();
             let machine = Rc::clone(&machine);
             let started = Box::new(move |node: &ringleader_node::Node<_>| {
                 let earlier = machine.id.replace(Some(node.id()));
                 assert!(earlier.is_none_or(|it| it == node.id()), "a store keeps its id");
                 machine.node.replace(Some(node.clone()));
             });
-            simulated::serve(CONFIGURATION.into(), bootstrap, started, Box::pin(pending()))
+            let serve = simulated::serve(CONFIGURATION.into(), started, Box::pin(pending()));
+            if is_first { super::supervisor::as_listed_member(serve) } else { serve }
         };
         spawn_local(async move {
             let ended = process::run((&world, &machine), lines.join("\n"), command).await;
@@ -121,7 +122,7 @@ impl Site {
         machine
     }
 
-    async fn bootstrap(&self, settings: &str) {
+    async fn start_listed(&self, settings: &str) {
         for (host, founder) in (0..).zip(&self.founders) {
             self.start(founder, host, &(listed(founder) + settings));
         }
@@ -172,7 +173,7 @@ impl Site {
 #[test]
 fn founders_and_a_router_find_each_other_after_swaps_and_moves() {
     run(0, |site| async move {
-        site.bootstrap("").await;
+        site.start_listed("").await;
         let router = site.add(Role::Router, 9, &join_by_name());
         site.expect_service(&router).await;
         // Try three changes: the founders swap addresses and their seed is gone, they move and know
@@ -205,7 +206,7 @@ fn founders_and_a_router_find_each_other_after_swaps_and_moves() {
 #[test]
 fn joined_nodes_that_move_together_meet_without_the_control_plane() {
     run(0, |site| async move {
-        site.bootstrap(&join_by_name()).await;
+        site.start_listed(&join_by_name()).await;
         let joined =
             [3, 4].map(|host| site.add(Role::Joiner, host, &join(&[99, host, 0], PEER_PORT)));
         until("the nodes join", || are_connected(&joined)).await;
@@ -247,7 +248,7 @@ fn a_node_that_joins_before_the_founders_have_reported_knows_their_addresses() {
 #[test]
 fn a_founder_without_seeds_keeps_its_configured_addresses() {
     run(0, |site| async move {
-        site.bootstrap("").await;
+        site.start_listed("").await;
         power_off(&site.founders[2..]).await;
         site.start(&site.founders[2], 12, &join_by_name());
         sleep_ms(5_000).await;
@@ -325,7 +326,7 @@ fn a_home_group_that_has_grown_spreads_over_zones_that_come_later() {
 #[test]
 fn a_request_for_a_backup_waits_for_a_join() {
     run(0, |site| async move {
-        site.bootstrap("").await;
+        site.start_listed("").await;
         let node = site.add(Role::Joiner, 3, &join(&[0], PEER_PORT));
         let mut client = Connections::new(&site.world, "client".to_owned());
         let headers = [

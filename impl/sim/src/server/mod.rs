@@ -55,6 +55,7 @@ mod consistency;
 #[cfg(test)]
 mod correction_cases;
 mod cost;
+mod describe;
 mod disaster;
 mod encryption;
 mod exemptions;
@@ -93,6 +94,7 @@ mod settings;
 #[cfg(test)]
 mod settings_cases;
 mod settle;
+mod shrinking;
 #[cfg(test)]
 mod stream_cases;
 mod supervisor;
@@ -104,15 +106,15 @@ mod world;
 pub use exemptions::{Allowance, EXEMPTIONS};
 pub use plan::{Plan, Preset};
 pub use rare::rare_events;
-pub use regions::events::rare_events_of_regions;
+pub(crate) use regions::events::rare_events_of_regions;
 
-use crate::shrinking::drop_parts;
 use crate::violation::UNDECIDED;
 use crate::violation::Violation;
 use machine::Role;
 use plan::{DISASTER_TAIL_MS, FOUNDERS, PlannedFault, PlannedOperation, Setup};
 use record::{Log, Record, ServerLog};
 use ringleader_trace::{Trace, VERSION};
+use shrinking::drop_parts;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -28,8 +28,9 @@ pub(super) async fn init(world: Rc<World>) {
     let laptop = Rc::new(Machine::new(&world.setup, MACHINES_MAX, Role::Router, 0));
     let run = async || {
         let command = simulated::init(CONFIGURATION.into(), INIT_SECONDS);
-        let seeds = supervisor::as_seeds(0..FOUNDERS);
-        match process::run((&world, &laptop), seeds, command).await {
+        let secrets = if world.setup.users > 0 { super::keys::SETTINGS } else { "" };
+        let settings = format!("{}\n{secrets}", supervisor::as_seeds(0..FOUNDERS));
+        match process::run((&world, &laptop), settings, command).await {
             Some(Ok(())) => return true,
             None => {}
             Some(Err(Failure::NoAnswer(_))) => world.record.excuse(Exemption::UnreachedCluster),

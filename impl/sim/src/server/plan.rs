@@ -362,9 +362,7 @@ impl Plan {
     /// Returns the same plan with nodes that write their full flight recordings into an existing
     /// directory. Removes the faults that undo durable writes, because no proof of Raft covers
     /// them. Returns `None` for a plan with several clusters.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn recorded(mut self, directory: PathBuf) -> Option<Self> {
+    pub(crate) fn recorded(mut self, directory: PathBuf) -> Option<Self> {
         let rewinds = |it: Fault| it.is_disaster() || matches!(it, Fault::OldDisk | Fault::Clone);
         self.faults.retain(|it| !rewinds(it.fault));
         (self.setup.copied_at_start, self.setup.flight_dir) = (None, Some(directory));
@@ -384,9 +382,7 @@ impl Plan {
     }
 
     /// Returns a description of the settings, followed by a line for each fault.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let profiles = if self.setup.second_profile.is_some() { TWO_PROFILES } else { "" };
         format!("{:?} {profiles}\n{}", self.setup, self.faults().join("\n"))
     }
@@ -523,10 +519,10 @@ impl Setup {
         self.cache.map_or(u64::MAX, |(_, seconds)| seconds * 1_150)
     }
 
-    /// Decides whether `init` founds the cluster. A cluster with a log replica is never founded
-    /// that way.
+    /// Decides whether `init` founds the cluster. The other clusters have listed members, as if an
+    /// earlier release had founded them.
     fn choose_founding(&mut self) {
-        self.is_initialized = !self.has_log_replica && Random::fork(self.seed, 61).below(5) == 0;
+        self.is_initialized = Random::fork(self.seed, 61).below(5) < 4;
     }
 
     /// Chooses the page size in which nodes exchange their lists. Most clusters get short pages.

@@ -1,11 +1,11 @@
 //! Checks Raft's invariants in every group: on each message that a node sends, and when a node starts.
 
+use super::describe::describe_message;
 use super::exemptions::Exemption;
 use super::machine::Machine;
 use super::record::Record;
 use super::times::Dated;
 use super::traffic::Traffic;
-use crate::describe::describe_message;
 use crate::digest;
 use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
 use ringleader_core::ids::{LogIndex, Term};

@@ -12,7 +12,7 @@ use super::settings::KV_GRACE_SECONDS;
 use super::world::{World, sleep_ms};
 use super::{encryption, identity, process};
 use ringleader::simulated::{self, Failure};
-use ringleader_node::system::{Files as _, Limit};
+use ringleader_node::system::{Files as _, Limit, files};
 use ringleader_storage::disk::{Disk as _, SimulatedDisk};
 use ringleader_storage::store::{BTREE_FILE, ENCRYPTED_FILE};
 use ringleader_storage::wal::BLOCK_LENGTH;
@@ -68,6 +68,17 @@ pub(super) fn supervise(world: &Rc<World>, machine: Rc<Machine>) {
 pub(super) fn as_seeds(machines: impl Iterator<Item = usize>) -> String {
     let seeds: Vec<_> = machines.map(|it| format!("{}:{PEER_PORT}", host_name(it))).collect();
     format!("join = {seeds:?}")
+}
+
+/// Gives the machine the empty store with which an earlier release began a listed member, and then
+/// runs `serve`.
+pub(super) fn as_listed_member(serve: simulated::Command) -> simulated::Command {
+    Box::pin(async move {
+        let text = files().read_text(Path::new(CONFIGURATION)).expect("it is in memory");
+        let config = toml::from_str(&text).expect("a listed member has all required settings");
+        ringleader_cluster::store::create(&config)?;
+        serve.await
+    })
 }
 
 impl Supervisor {
@@ -173,7 +184,8 @@ impl Supervisor {
             machine.id.set(Some(node.id()));
             machine.node.replace(Some(node.clone()));
         });
-        simulated::serve(CONFIGURATION.into(), is_first, started, stop)
+        let serve = simulated::serve(CONFIGURATION.into(), started, stop);
+        if is_first { as_listed_member(serve) } else { serve }
     }
 
     fn configuration(&self) -> String {
@@ -195,8 +207,7 @@ impl Supervisor {
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = {KV_GRACE_SECONDS}\nkv_abandon_after = 8"
         ));
-        // Even seeds keep the default, in which a majority confirms each strong read.
-        lines.extend((setup.seed % 2 == 1).then(|| "lease = true".to_owned()));
+        lines.push(format!("lease = {}", setup.has_lease));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
         // A JSON string is also a valid TOML string.
         let flight_dir =
@@ -215,11 +226,13 @@ impl Supervisor {
         let has_rewound = self.world.has_rewound.get();
         let others =
             || self.world.nodes().into_iter().map(|it| it.number).filter(|&it| it != number);
+        let keeps_logs = setup.has_log_replica && number == FOUNDERS - 1;
         if setup.is_initialized && machine.role == Role::Founder {
             lines.push(if has_rewound { as_seeds(others()) } else { as_seeds(0..FOUNDERS) });
             lines.push("join_timeout = 0".to_owned());
+            lines.extend(setup.has_log_replica.then(|| "log_copies = 1".to_owned()));
+            lines.extend(keeps_logs.then(|| "weight = 0".to_owned()));
         } else if self.joins {
-            let keeps_logs = setup.has_log_replica && number == FOUNDERS - 1;
             lines.extend(keeps_logs.then(|| "weight = 0".to_owned()));
             let mut founders: Vec<_> = self
                 .world
@@ -250,8 +263,8 @@ impl Supervisor {
             );
         }
         lines.push(format!(
-            "groups = {}\nlease = {}\nindex_lag_ms = {}\nsplit_bytes = {}\nheal_after = 3",
-            setup.home_groups, setup.has_lease, setup.index_lag_ms, setup.split_bytes,
+            "groups = {}\nindex_lag_ms = {}\nsplit_bytes = {}\nheal_after = 3",
+            setup.home_groups, setup.index_lag_ms, setup.split_bytes,
         ));
         lines.extend(setup.admission.map(|mode| {
             format!(

@@ -44,10 +44,19 @@ fn the_nodes_of_a_seed_write_their_flight_recordings() {
     let scratch = tempfile::tempdir().unwrap();
     let flights = scratch.path().join("flights");
     let directory = flights.to_str().unwrap();
-    let arguments = ["hosts", "--seeds", "1", "--operations", "5", "--recordings", directory];
+    let arguments = [
+        "server",
+        "--preset=hosts",
+        "--seeds",
+        "1",
+        "--operations",
+        "5",
+        "--recordings",
+        directory,
+    ];
     let output = simulate(&arguments);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
-    for node in 0..3 {
+    for node in [0, 64, 65] {
         let file = std::fs::File::open(flights.join(format!("seed-0/node-{node}-1.recording")));
         let (_, mut reader) = Reader::open(file.unwrap()).unwrap();
         let mut events = std::iter::from_fn(|| reader.turn().unwrap()).flatten();
@@ -63,7 +72,7 @@ fn the_nodes_of_a_seed_write_their_flight_recordings() {
 fn arguments_that_cannot_be_used_end_with_2() {
     for arguments in [&["--seeds", "0"][..], &["--operations", "0"], &["--threads", "0"], &["--x"]]
     {
-        let output = simulate(arguments);
+        let output = simulate(&[&["server"], arguments].concat());
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {}", text(&output.stderr));
         assert!(output.stdout.is_empty(), "{arguments:?}");
     }

@@ -17,8 +17,8 @@ fn a_seed_determines_every_packet_and_answer() {
 }
 
 #[test]
-fn the_earlier_entry_runs_transactions_on_a_table_that_splits() {
-    let report = ringleader_sim::hosts::run_seed(1, 100, None);
+fn the_preset_hosts_runs_transactions_on_a_table_that_splits() {
+    let report = run(&Plan::of_seed(1, 100, Preset::Hosts), None);
     assert_eq!(report.violation, None);
     for event in ["partitions: splits of a table", "entry: two-phase commit"] {
         assert!(report.counts.contains_key(event), "no {event:?} in {:?}", report.counts);

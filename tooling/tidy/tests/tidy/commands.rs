@@ -6,10 +6,9 @@ use cargo_metadata::Metadata;
 use std::collections::BTreeMap;
 
 /// Every alias that the documentation names, and the program behind it.
-const PROMISED: [(&str, &str, &str); 8] = [
+const PROMISED: [(&str, &str, &str); 7] = [
     ("model", "ringleader-catalog", "model"),
     ("sim", "ringleader-sim", "simulate"),
-    ("sim-dynamo", "ringleader-sim", "simulate-dynamo"),
     ("lincheck", "ringleader-lincheck", "lincheck"),
     ("ringleader", "ringleader", "ringleader"),
     ("jepsen", "jepsen-harness", "jepsen"),

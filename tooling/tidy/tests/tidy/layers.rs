@@ -44,11 +44,11 @@ const TABLE: Layers = Layers {
 const SIMULATOR: Layers = Layers {
     folder: "impl/sim/src/",
     rows: &[
-        &["command", "hosts"],
+        &["command"],
         &["admission", "dynamo", "embed", "machine", "server"],
         &["network"],
         &["conditions"],
-        &["clock", "describe", "digest", "fault", "queue", "random", "shrinking", "violation"],
+        &["clock", "digest", "fault", "queue", "random", "violation"],
     ],
 };
 

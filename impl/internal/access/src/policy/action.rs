@@ -21,6 +21,7 @@ const ALL: &[(&str, Kind)] = &[
     ("BatchGetItem", Kind::Item),
     ("BatchWriteItem", Kind::Item),
     ("ChangeAccess", Kind::Own),
+    // No route needs this action, but a stored policy may name it.
     ("ChangeMembers", Kind::Own),
     ("ChangeRegion", Kind::Own),
     ("ChangeSettings", Kind::Own),

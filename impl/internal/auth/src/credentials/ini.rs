@@ -6,15 +6,6 @@
 //!
 //! Unlike Python, this parser accepts repeated sections or settings.
 
-/// How indented lines are read.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Indentation {
-    /// A line that is indented more deeply continues the value above it.
-    Continues,
-    /// Every line stands alone.
-    Ignored,
-}
-
 pub(super) struct Section<'t> {
     pub(super) name: &'t str,
     /// Lowercase names and their values, in the order of the file.
@@ -44,7 +35,7 @@ fn section_name(line: &str) -> Option<&str> {
 }
 
 /// Splits the text into sections. An error names the line but not its content, which may be a secret.
-pub(super) fn parse(text: &str, indentation: Indentation) -> Result<Vec<Section<'_>>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<Section<'_>>, String> {
     let lines = text.lines().flat_map(|line| line.split('\r'));
     let mut sections: Vec<Section<'_>> = Vec::new();
     // The indentation of the last line that was not a continuation.
@@ -54,7 +45,7 @@ pub(super) fn parse(text: &str, indentation: Indentation) -> Result<Vec<Section<
         if line.starts_with(['#', ';']) {
             continue;
         }
-        let continues = line.is_empty() || (depth > level && indentation == Indentation::Continues);
+        let continues = line.is_empty() || depth > level;
         let last = sections.last_mut().and_then(|section| section.settings.last_mut());
         if let Some((_, value)) = last.filter(|_| continues) {
             value.extend(["\n", line]);

@@ -59,11 +59,10 @@ fn a_file_gives_the_keys_that_botocore_gets() {
     ]);
 }
 
-/// botocore gets no key from these. Most of them worked in the first release.
+/// botocore gets no key from these.
 #[test]
 fn some_files_that_botocore_refuses_are_read() {
     assert_forms(&[
-        ("[a]\n<key>=A\n  <secret>=s", "a A s -"),
         ("[DEFAULT]\n<key>=A\n<secret>=s", "DEFAULT A s -"),
         ("[a]\n<key>=X\n<key>=A\n<secret>=s\n[a]\n<key>=B\n<secret>=t", "a A s -, a B t -"),
         ("[]\n<key>=A\n<secret>=s", " A s -"),
@@ -84,6 +83,12 @@ fn a_profile_that_gives_no_key_causes_a_warning() {
         assert_eq!(format!("{credentials:?}"), r#"{"A"}"#);
         assert!(matches!(&warnings[..], [it] if it.starts_with(expected)), "{warnings:?}");
     }
+}
+
+#[test]
+fn a_file_whose_only_secret_is_indented_is_refused() {
+    let refusal = Credentials::parse(&file("[a]\n<key>=A\n  <secret>=s")).unwrap_err();
+    assert!(refusal.contains("a credential is indented deeper"), "{refusal}");
 }
 
 #[test]

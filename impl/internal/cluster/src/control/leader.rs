@@ -318,9 +318,6 @@ impl PlannerState {
             Request::Drain { node, cancel } => {
                 self.change(|it| it.drain(node, cancel), |()| Response::Done).await
             }
-            Request::SetMember { group, node, is_member } => {
-                self.change(|it| it.set_member(group, node, is_member), |()| Response::Done).await
-            }
             Request::Routes { table, from } => self.routes(table, &from),
             Request::Nodes => Response::Nodes(self.planner.borrow().nodes().collect()),
             Request::Partitions { from } => self.partitions(from),
@@ -346,7 +343,7 @@ impl PlannerState {
             }
             Request::EndEra(era) if era >= self.history.era() => self.begin_era(era.next()),
             Request::EndEra(_) => Response::Done,
-            Request::Marked(..) => Response::Unknown,
+            Request::Marked(..) | Request::Unused => Response::Unknown,
         }
     }
 

@@ -39,11 +39,8 @@ pub enum Request {
         node: NodeId,
         cancel: bool,
     },
-    SetMember {
-        group: GroupId,
-        node: NodeId,
-        is_member: bool,
-    },
+    /// Never sent. It keeps the numbers of the following variants.
+    Unused,
     /// Asks for a page of the routes of a table and its indexes.
     Routes {
         table: u128,
@@ -84,7 +81,7 @@ impl Request {
             | Self::Put { .. } => true,
             Self::Join(_)
             | Self::Drain { .. }
-            | Self::SetMember { .. }
+            | Self::Unused
             | Self::Routes { .. }
             | Self::Nodes
             | Self::Partitions { .. }

@@ -42,7 +42,6 @@ const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("POST", "/ringleader/clock", Some("ChangeSettings")),
     ("POST", "/ringleader/drain", Some("DrainNode")),
     ("GET", "/ringleader/flight", Some("ReadFlightRecording")),
-    ("POST", "/ringleader/members", Some("ChangeMembers")),
     ("GET", "/ringleader/recover", Some("RecoverCluster")),
     ("POST", "/ringleader/recover", Some("RecoverCluster")),
     ("POST", "/ringleader/regions", Some("ChangeRegion")),

@@ -97,7 +97,7 @@ fn without_credentials_only_loopback_pages_are_served() {
             let (head, _) = send(address, line, &foreign, b"{}").await;
             assert!(status(&head) == "403" && !head.contains("access-control"), "{line}: {head}");
         }
-        for line in ["GET /ringleader/flight", "POST /ringleader/members?remove=0"] {
+        for line in ["GET /ringleader/flight", "POST /ringleader/drain?node=0"] {
             for headers in ["host: page.example:8000\r\n", "origin: http://localhost\r\n"] {
                 assert_eq!(status(&send(address, line, headers, b"").await.0), "403", "{line}");
             }
@@ -202,7 +202,7 @@ fn the_signature_is_checked_before_the_body_is_inflated_or_parsed() {
         for path in ["/", "/readyz", "/metrics", "/ringleader/status"] {
             assert_ne!(status(&get(address, path).await), "403", "{path} is for everybody");
         }
-        for line in ["GET /ringleader/flight", "POST /ringleader/members?remove=0"] {
+        for line in ["GET /ringleader/flight", "POST /ringleader/drain?node=0"] {
             for signature in ["", &forged] {
                 assert_eq!(status(&send(address, line, signature, b"").await.0), "403", "{line}");
             }

@@ -2,15 +2,13 @@
 //! `dev --single`, so either command can open it.
 
 use super::files::{
-    OWN_VARIABLES, config_path, configurations, known_cluster, lock, remember_cluster,
-    replace_settings,
+    config_path, configurations, flags_of_environment, is_new, known_cluster, lock,
+    remember_cluster, replace_settings,
 };
 use super::regions::Site;
 use super::{Arguments, in_data};
-use clap::{Args as _, FromArgMatches as _};
-use ringleader_cluster::store;
+use crate::cli::init::mark_founder;
 use ringleader_config::Config;
-use ringleader_config::Flags;
 use ringleader_system::exit::Failure;
 use std::fs;
 use std::net::SocketAddr;
@@ -53,11 +51,11 @@ impl Alone {
         let site = Site { region: None, data, api: vec![api], peers: vec![peers] };
         let configs = configurations(&site, &[], &arguments, 1)?;
         replace_settings(&configs)?;
-        let mut flags =
-            flags_of_environment().map_err(|it| Failure::Configuration(it.to_string()))?;
-        let is_first = !is_known && !store::exists(&configs[0].data_dir);
-        flags.bootstrap = is_first;
-        let mut config = Config::load(&config_path(&site.data, 0), &flags)?;
+        let is_first = is_new(&site, &configs, is_known)?;
+        if is_first {
+            mark_founder(&configs[0].data_dir)?;
+        }
+        let mut config = Config::load(&config_path(&site.data, 0), &flags_of_environment()?)?;
         config.checkpoint_bytes = config.checkpoint_bytes.min(CHECKPOINT_BYTES);
         Ok(Self { config, is_first, data: site.data, is_known, _lock: lock })
     }
@@ -67,14 +65,4 @@ impl Alone {
     pub(in crate::cli) fn remember(&self) -> Result<(), Failure> {
         if self.is_known { Ok(()) } else { remember_cluster(&self.data, 1) }
     }
-}
-
-/// Reads the settings from the environment. As for a node of `dev`, the variables in
-/// `OWN_VARIABLES` are ignored.
-fn flags_of_environment() -> Result<Flags, clap::Error> {
-    let command = Flags::augment_args(clap::Command::new("local")).mut_args(|flag| {
-        let is_own = flag.get_env().is_some_and(|name| OWN_VARIABLES.iter().any(|it| name == *it));
-        if is_own { flag.env(None) } else { flag }
-    });
-    Flags::from_arg_matches(&command.try_get_matches_from(["local"])?)
 }

@@ -1,14 +1,15 @@
 //! Starts and stops the processes of a `dev` cluster.
 
 use super::files::{
-    OWN_VARIABLES, config_path, configurations, known_cluster, lock, remember_cluster,
-    replace_settings,
+    OWN_VARIABLES, config_path, configurations, flags_of_environment, is_new, known_cluster, lock,
+    remember_cluster, replace_settings,
 };
 use super::memory::Memory;
 use super::ports::reachable;
 use super::regions::{self, Site};
 use super::{Arguments, NODES, in_data};
 use crate::cli::endpoint::{self, Trust};
+use crate::cli::init::mark_founder;
 use ringleader_backup::Backups;
 use ringleader_cluster::store;
 use ringleader_config::Config;
@@ -106,12 +107,33 @@ impl Cluster {
             replace_settings(&configs)?;
             clusters.push((site, configs, is_known));
         }
+        // The first three nodes join before the others, so that they hold the home groups.
+        let first = nodes.min(NODES);
+        let mut started = Vec::new();
         for (site, configs, is_known) in &clusters {
-            for (number, config) in (0..).zip(configs) {
-                let is_first = !is_known && !store::exists(&config.data_dir);
-                let flags = [("--bootstrap", is_first), ("--stand-in", arguments.stands_in)];
-                let flags = flags.into_iter().filter(|it| it.1).map(|it| it.0).collect();
-                let (node, mut child) = start(site, (number, config), flags).await?;
+            started.push(Vec::new());
+            let founds = is_new(site, configs, *is_known)?;
+            if founds {
+                found(site)?;
+            }
+            // An empty node starts after the others, because it needs a majority of them to join.
+            let mut numbers: Vec<u8> = (0..if *is_known { nodes } else { first }).collect();
+            numbers.sort_by_key(|&it| !store::exists(&configs[usize::from(it)].data_dir));
+            for number in numbers {
+                let is_founding = founds && number == 0;
+                let node = start(site, configs, number, (arguments, is_founding)).await?;
+                started.last_mut().expect("it was just added").push(node);
+            }
+        }
+        for ((site, configs, is_known), mut started) in clusters.iter().zip(started) {
+            if !is_known && nodes > 1 {
+                await_copies(site, arguments.groups).await?;
+                for number in first..nodes {
+                    started.push(start(site, configs, number, (arguments, false)).await?);
+                }
+            }
+            started.sort_by_key(|it| it.0);
+            for (_, node, mut child) in started {
                 let at = self.nodes.len();
                 self.nodes.push(node);
                 self.stdins.extend(child.stdin.take());
@@ -156,12 +178,21 @@ impl Cluster {
     }
 }
 
-/// Starts a node and waits until its ports are open.
+/// Founds a cluster on the first node, as `init` does on the node that it chooses.
+fn found(site: &Site) -> Result<(), Failure> {
+    let config = Config::load(&config_path(&site.data, 0), &flags_of_environment()?)?;
+    mark_founder(&config.data_dir)?;
+    store::create(&config)
+}
+
+/// Starts a node and waits until its ports are open. Returns `number`, the node and its process.
 async fn start(
     site: &Site,
-    (number, config): (u8, &Config),
-    flags: Vec<&str>,
-) -> Result<(Node, Child), Failure> {
+    configs: &[Config],
+    number: u8,
+    (arguments, is_founding): (&Arguments, bool),
+) -> Result<(u8, Node, Child), Failure> {
+    let config = &configs[usize::from(number)];
     let failed = |what: &str| Failure::Storage(format!("{} {what}", site.node(number)));
     let (config_file, log_file) =
         (config_path(&site.data, number), site.data.join(format!("node-{number}.log")));
@@ -169,7 +200,10 @@ async fn start(
     let log = log.map_err(|error| in_data(&log_file, "open", error))?;
     let binary = env::current_exe().map_err(|it| failed(&format!("has no binary: {it}")))?;
     let mut command = Command::new(binary);
-    command.arg("serve").arg("--config").arg(&config_file).arg("--stop-with-stdin").args(flags);
+    command.arg("serve").arg("--config").arg(&config_file).arg("--stop-with-stdin");
+    command.args(arguments.stands_in.then_some("--stand-in"));
+    // A founder would otherwise wait for its seeds, to learn whether they have a cluster already.
+    command.args(is_founding.then(|| format!("--join={}", config.peer_address)));
     for own in OWN_VARIABLES {
         command.env_remove(own);
     }
@@ -186,6 +220,7 @@ async fn start(
     if let Some(id) = line.split(' ').nth(2).and_then(|it| it.parse().ok()) {
         let (name, endpoint) = (site.node(id), reachable(site.api[usize::from(number)]));
         return Ok((
+            number,
             Node { id, name, process, endpoint, config: config.clone(), config_file, log_file },
             child,
         ));
@@ -193,6 +228,29 @@ async fn start(
     let last = fs::read_to_string(&log_file).unwrap_or_default();
     let last = last.lines().last().unwrap_or("it said nothing");
     Err(failed(&format!("does not start: {last} (more in {})", log_file.display())))
+}
+
+/// Waits until the home groups and the control group of a new cluster have all their replicas.
+async fn await_copies(site: &Site, home_groups: u32) -> Result<(), Failure> {
+    let are_complete = async {
+        loop {
+            let address = reachable(site.api[0]).to_string();
+            let ask = move || endpoint::health(&address, &Trust::default());
+            if let Ok(health) = blocking(Work::Read, ask).await
+                && health.groups.total > home_groups as usize
+                && health.groups.short_of_copies == 0
+            {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(READY_TIMEOUT, are_complete).await.map_err(|_| {
+        Failure::Storage(format!(
+            "the nodes form no cluster; see the logs in {}",
+            site.data.display()
+        ))
+    })
 }
 
 /// Waits, for a limited time, until each node has either applied its log or exited. This keeps a

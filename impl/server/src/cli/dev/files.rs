@@ -2,14 +2,17 @@
 
 use super::regions::Site;
 use super::{Arguments, NODES, in_data, secret};
+use clap::{Args as _, FromArgMatches as _};
 use ringleader_cluster::store;
 use ringleader_config::admission::Settings;
 use ringleader_config::agreed::{self, Agreed};
 use ringleader_config::archive::Location;
-use ringleader_config::{Config, Replica};
+use ringleader_config::origin::is_listed;
+use ringleader_config::{Config, Flags, Replica};
 use ringleader_system::exit::Failure;
 use ringleader_system::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -84,6 +87,29 @@ pub(super) fn remember_cluster(data: &Path, nodes: u8) -> Result<(), Failure> {
     fs::write(&path, text).map_err(|error| in_data(&path, "write", error))
 }
 
+/// Returns whether the cluster has yet to be founded. Fails if it has run before and all its stores
+/// are gone, so that an empty cluster does not silently take its place.
+pub(super) fn is_new(site: &Site, configs: &[Config], is_known: bool) -> Result<bool, Failure> {
+    let is_empty = !configs.iter().any(|it| store::has_remains(&it.data_dir));
+    if is_empty && is_known {
+        return Err(Failure::Storage(format!(
+            "storage {}: there is no store left; remove the directory to start a new cluster",
+            site.data.display()
+        )));
+    }
+    Ok(is_empty)
+}
+
+/// Reads the settings from the environment, except the variables in [`OWN_VARIABLES`].
+pub(super) fn flags_of_environment() -> Result<Flags, Failure> {
+    let command = Flags::augment_args(clap::Command::new("dev")).mut_args(|flag| {
+        let is_own = flag.get_env().is_some_and(|name| OWN_VARIABLES.iter().any(|it| name == *it));
+        if is_own { flag.env(None) } else { flag }
+    });
+    let flags = command.try_get_matches_from(["dev"]).and_then(|it| Flags::from_arg_matches(&it));
+    flags.map_err(|it| Failure::Configuration(it.to_string()))
+}
+
 /// Writes the configuration of each node of one cluster.
 pub(super) fn configurations(
     site: &Site,
@@ -97,27 +123,21 @@ pub(super) fn configurations(
     let peer_secret_file = credentials.as_ref().map(|_| secret(data, "peer.secret")).transpose()?;
     let access_secret_file =
         credentials.as_ref().map(|_| secret(data, "access.secret")).transpose()?;
-    let replicas: Vec<Replica> = (0..nodes)
-        .zip(peers)
-        .take(REPLICAS_MAX)
-        .map(|(id, address)| Replica { id, address: address.to_string() })
-        .collect();
+    let data_dir = |number: u8| data.join(format!("node-{number}"));
+    let has_listed_members = (0..nodes).any(|number| is_listed(&data_dir(number)));
     let named_archive = arguments.archive.as_ref().map(|it| site.archive(it));
     let archive = named_archive.clone().unwrap_or_else(|| Location::Folder(data.join("archive")));
     let mut buckets: Vec<_> = arguments.buckets.iter().map(ToString::to_string).collect();
     buckets.push(format!("*={}", data.join("buckets").display()));
     let key_file = arguments.encryption.key_file(data, named_archive.as_ref())?;
     let mut configs = Vec::new();
-    for ((id, &api_address), &peer_address) in (0..nodes).zip(api).zip(peers) {
-        let (data_dir, addresses) =
-            (data.join(format!("node-{id}")), (api_address.into(), peer_address.into()));
-        // The first `REPLICAS_MAX` nodes are listed in `replicas` and hold the home groups. Any
-        // further nodes join the cluster.
-        let joins = usize::from(id) >= REPLICAS_MAX;
+    for ((number, &api_address), &peer_address) in (0..nodes).zip(api).zip(peers) {
+        let addresses = (api_address.into(), peer_address.into());
+        let own = vec![Replica { id: 0, address: peer_address.to_string() }];
         let mut config = Config {
-            members: (nodes > NODES).then(|| (0..NODES).collect()),
-            join: joins.then(|| replicas[0].address.clone()).into_iter().collect(),
-            zone: Some(ZONES[usize::from(id) % ZONES.len()].to_owned()),
+            join: peers.iter().map(ToString::to_string).collect(),
+            copies: (!has_listed_members).then_some(nodes.min(NODES)),
+            zone: Some(ZONES[usize::from(number) % ZONES.len()].to_owned()),
             archive: Some(archive.to_string()),
             buckets: buckets.clone(),
             s3_endpoint: arguments.s3.endpoint.clone(),
@@ -139,20 +159,34 @@ pub(super) fn configurations(
                 .map_err(Failure::Configuration)?,
             encryption_key_file: key_file.clone(),
             groups: arguments.groups,
-            ..Config::new(if joins { 0 } else { id }, data_dir, addresses, replicas.clone())
+            ..Config::new(0, data_dir(number), addresses, own)
         };
+        if has_listed_members && usize::from(number) < REPLICAS_MAX {
+            list_members(&mut config, number, peers);
+        }
         if arguments.stands_in && nodes == 1 {
             (config.election_timeout_ms, config.heartbeat_interval_ms) = ALONE_MS;
         }
         arguments.regions.connect(&mut config, site, all)?;
         config.check().map_err(Failure::Configuration)?;
         store::encryption::check_key(&config)?;
-        let path = config_path(data, id);
-        let text = toml::to_string(&config).expect("a configuration is TOML");
+        let mut settings = toml::Table::try_from(&config).expect("a configuration is TOML");
+        // The cluster assigns these to a node with seeds.
+        settings.retain(|name, _| config.join.is_empty() || !["id", "replicas"].contains(&name));
+        let (path, text) = (config_path(data, number), settings.to_string());
         fs::write(&path, text).map_err(|error| in_data(&path, "write", error))?;
         configs.push(config);
     }
     Ok(configs)
+}
+
+/// Configures one of the first nodes of a cluster that an earlier release founded with listed
+/// members.
+fn list_members(config: &mut Config, id: u8, peers: &[SocketAddr]) {
+    let listed = (0..).zip(peers).take(REPLICAS_MAX);
+    config.replicas = listed.map(|(id, it)| Replica { id, address: it.to_string() }).collect();
+    config.members = (peers.len() > NODES.into()).then(|| (0..NODES).collect());
+    (config.id, config.join) = (id, Vec::new());
 }
 
 /// Overwrites the stored cluster settings of a cluster that has run before with the values from the

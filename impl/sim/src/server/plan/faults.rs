@@ -55,7 +55,7 @@ pub(in crate::server) enum Fault {
     Settings,
     /// A machine loses power, and returns only when all other faults have ended and the cluster serves without it.
     Absence,
-    /// A machine restarts from an old copy of its disk, or a founder from an empty one with `--bootstrap`.
+    /// A machine restarts from an old copy of its disk. A founder's may hold nothing yet.
     OldDisk,
     /// A machine or a link is impaired until all other faults have ended and the healthy machines
     /// have served requests.

@@ -43,8 +43,7 @@ const REQUIRED: [&str; 29] = [
 
 /// Returns the rare events for [`Preset::Regions`](crate::server::Preset), like
 /// [`rare_events`](crate::server::rare_events) does for ordinary seeds.
-#[doc(hidden)]
-pub fn rare_events_of_regions() -> impl Iterator<Item = &'static str> {
+pub(crate) fn rare_events_of_regions() -> impl Iterator<Item = &'static str> {
     REQUIRED.into_iter().chain(RegionFault::ALL.map(RegionFault::name))
 }
 

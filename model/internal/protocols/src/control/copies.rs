@@ -42,6 +42,14 @@ impl Shape {
         Self { storage, logs: replicas - storage }
     }
 
+    /// Returns this shape with at least `replicas` replicas. The added ones are log replicas until
+    /// the shape has `logs` of those, provided that two storage replicas remain.
+    fn grown(self, replicas: usize, logs: usize) -> Self {
+        let missing = replicas.saturating_sub(self.replicas());
+        let added = logs.min(replicas.saturating_sub(2)).saturating_sub(self.logs).min(missing);
+        Self { storage: self.storage + missing - added, logs: self.logs + added }
+    }
+
     pub(super) fn replicas(self) -> usize {
         self.storage + self.logs
     }
@@ -65,14 +73,14 @@ impl Planner {
 
     /// The shape that a group should have, which its record may not show yet (`CONTROL-12`).
     pub(super) fn wanted_shape(&self, id: GroupId, shape: Shape) -> Shape {
+        let grown = |count: u8| shape.grown(count.into(), self.policy.log_copies.into());
         let least = match self.copies {
-            Copies::Exactly(count) => return shape.resized(count.max(1).into()),
+            Copies::Exactly(count) => return grown(count).resized(count.max(1).into()),
             Copies::AtLeast(count) => count,
             Copies::Unset if id.is_home() => self.policy.home_copies,
             Copies::Unset => 0,
         };
-        let missing = usize::from(least).saturating_sub(shape.replicas());
-        Shape { storage: shape.storage + missing, ..shape }
+        grown(least)
     }
 
     /// The shape of a new partition.
@@ -122,6 +130,22 @@ impl Planner {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_growing_group_gets_log_replicas_beside_two_storage_replicas() {
+        for ((storage, logs), (replicas, wanted), expected) in [
+            ((1, 0), (3, 0), (3, 0)),
+            ((1, 0), (3, 1), (2, 1)),
+            ((1, 0), (3, 2), (2, 1)),
+            ((1, 0), (2, 1), (2, 0)),
+            ((3, 0), (3, 1), (3, 0)),
+            ((3, 0), (4, 2), (3, 1)),
+            ((2, 1), (5, 1), (4, 1)),
+        ] {
+            let shape = Shape { storage, logs }.grown(replicas, wanted);
+            assert_eq!((shape.storage, shape.logs), expected, "{storage} + {logs} to {replicas}");
+        }
+    }
 
     #[test]
     fn log_replicas_are_kept_beside_two_storage_replicas() {

@@ -93,8 +93,8 @@ impl Planner {
             && Quorum::Commit.is_met_by_count(working_storage, storage.count())
     }
 
-    /// Copies the reported members of a home group into its record, while the operator and not the
-    /// planner manages that group.
+    /// Copies the reported members of a home group into its record, until the planner manages
+    /// that group.
     fn mirror_home(&mut self, id: GroupId, leader: &Leader) {
         let known = self.state.groups.get(&id);
         if leader.peer_list > 0 || known.is_some_and(GroupRecord::is_managed) {

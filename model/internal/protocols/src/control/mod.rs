@@ -111,6 +111,9 @@ pub struct Policy {
     /// While [`Copies`] is unset, a home group grows to this many members as nodes join. With 0,
     /// home groups do not grow.
     pub home_copies: u8,
+    /// A growing group adds log replicas until it has this many, beside at least two storage
+    /// replicas.
+    pub log_copies: u8,
     /// The slots that the configuration file gives to the nodes of the home groups.
     pub configured: ReplicaSet,
     /// The number of slots of each kind (storage and log) that a group may use, at most 32. Models
@@ -133,6 +136,7 @@ impl Policy {
             rebalance: true,
             home_groups: 1,
             home_copies: 0,
+            log_copies: 0,
             configured: ReplicaSet::default(),
             slots: 32,
         }

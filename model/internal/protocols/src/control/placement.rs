@@ -96,7 +96,7 @@ impl Planner {
         Tick(self.now.0 + self.policy.retry_after.0 * REST)
     }
 
-    /// Starts to take over the management of a home group from the operator, and returns whether it
+    /// Starts to manage a home group that still has its first members, and returns whether it
     /// did. This happens if the group has to grow or shrink, or if another node can replace a
     /// member that is dead, halted, draining or on a full disk.
     fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
@@ -141,8 +141,7 @@ impl Planner {
         may_remove
     }
 
-    /// Keeps the control group on the same nodes as group 0, even when the operator changes the
-    /// members of group 0.
+    /// Keeps the control group on the same nodes as group 0.
     fn follow_first_home(&mut self, control: &GroupRecord) -> bool {
         let id = GroupId::CONTROL;
         let Some(home) = self.state.groups.get(&GroupId(0)) else { return false };
@@ -359,7 +358,7 @@ impl Planner {
     }
 
     /// Chooses the least loaded suitable node from the zones that hold the fewest of the group's
-    /// replicas.
+    /// replicas. If the cluster keeps permanent log replicas, those prefer a node with weight 0.
     pub(super) fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
         let has = |node: NodeId, test: &dyn Fn(&Watch) -> bool| {
             self.node_table.get(node).is_some_and(test)
@@ -374,8 +373,14 @@ impl Planner {
                     })
             });
             suitable.clone().next()?;
-            let free = suitable.find(|&&(_, node)| has(node, &|it| it.receiving < need.copies));
-            Some((self.crowding(id, group, zone, need.replaces), free.is_none(), free))
+            let prefers_small = need.is_log && self.policy.log_copies > 0;
+            let is_small = |node| prefers_small && has(node, &|it| it.weight == 0);
+            let small = suitable.clone().find(|&&(_, node)| is_small(node));
+            let free = small.or_else(|| {
+                suitable.find(|&&(_, node)| has(node, &|it| it.receiving < need.copies))
+            });
+            let crowding = self.crowding(id, group, zone, need.replaces);
+            Some((crowding, small.is_none(), free.is_none(), free))
         });
         match best.min() {
             Some((.., Some(&(_, node)))) => Choice::Node(node),

@@ -2,10 +2,9 @@
 //! takes effect with the next plan's update, so it must not be answered before that update is
 //! committed.
 
-use super::copies::Copies;
 use super::node_table::Health;
 use super::planner::Planner;
-use super::state::{NodeInfo, NodeRecord, NodeState, Record, Task, Value};
+use super::state::{NodeInfo, NodeRecord, NodeState, Record, Value};
 use crate::host::{GroupId, NodeId};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,30 +20,26 @@ pub const VALUE_BYTES_MAX: usize = 256 << 10;
 pub enum Refusal {
     /// The cluster has no such node.
     UnknownNode(NodeId),
-    /// The node does not report.
-    NotLive(NodeId),
+    /// Never given. It keeps the numbers of the following variants on the wire.
+    Unused1,
     /// This live node already has the address of the node that wants to join.
     AddressInUse(NodeId),
     /// Without the node, this group could not keep its number of replicas.
     TooFewNodes(GroupId),
-    /// Another change of the group is in progress.
-    Busy,
-    /// The group already has the requested members.
-    NoChange,
+    /// Never given, like [`Self::Unused1`].
+    Unused4,
+    /// Never given, like [`Self::Unused1`].
+    Unused5,
     /// The value does not have the expected version.
     Conflict,
     /// The value is longer than [`VALUE_BYTES_MAX`].
     TooLarge,
-    /// Every group is set to have exactly this number of replicas, so the members of a single group
-    /// cannot be changed by hand.
-    FollowsCopies(u8),
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UnknownNode(node) => write!(f, "the cluster has no node {}", node.0),
-            Self::NotLive(node) => write!(f, "node {} does not report", node.0),
             Self::AddressInUse(node) => write!(f, "node {} has this peer address", node.0),
             Self::TooFewNodes(group) => write!(
                 f,
@@ -52,12 +47,7 @@ impl fmt::Display for Refusal {
                  `ringleader settings --set copies=N`",
                 group.0
             ),
-            Self::FollowsCopies(copies) => write!(
-                f,
-                "`copies` was set to {copies}, so the control plane chooses the members; change `copies`, or drain a node"
-            ),
-            Self::Busy => f.write_str("another change of the group is in progress"),
-            Self::NoChange => f.write_str("it is so already"),
+            Self::Unused1 | Self::Unused4 | Self::Unused5 => f.write_str("it is refused"),
             Self::Conflict => f.write_str("the value has changed"),
             Self::TooLarge => write!(f, "a value has at most {VALUE_BYTES_MAX} bytes"),
         }
@@ -129,53 +119,6 @@ impl Planner {
         }
         let state = if cancel { NodeState::Active } else { NodeState::Draining };
         self.set_node(NodeRecord { state, ..record });
-        Ok(())
-    }
-
-    /// Adds a node to a managed home group or removes it, which changes the number of its replicas.
-    ///
-    /// # Errors
-    /// When that is so already, or is not possible now.
-    pub fn set_member(
-        &mut self,
-        id: GroupId,
-        node: NodeId,
-        is_member: bool,
-    ) -> Result<(), Refusal> {
-        if let Copies::Exactly(copies) = self.copies {
-            return Err(Refusal::FollowsCopies(copies));
-        }
-        let group = self.state.groups.get(&id).filter(|it| it.is_managed()).ok_or(Refusal::Busy)?;
-        let member = group.member_on(node).copied();
-        if group.task != Task::Idle {
-            return Err(Refusal::Busy);
-        }
-        let is_log = match member {
-            Some(member) if !is_member => {
-                if !self.works_without(id, group, member.slot) {
-                    return Err(Refusal::TooFewNodes(id));
-                }
-                let is_log = group.is_log(&member);
-                self.begin_remove(id, member.slot);
-                is_log
-            }
-            None if is_member => {
-                let record = self.state.nodes.get(&node).ok_or(Refusal::UnknownNode(node))?;
-                let is_log = record.info.weight == 0;
-                if self.node_table.health(node) != Health::Live {
-                    return Err(Refusal::NotLive(node));
-                }
-                if !self.begin_add(id, (node, is_log), None) {
-                    return Err(Refusal::Busy);
-                }
-                is_log
-            }
-            Some(_) | None => return Err(Refusal::NoChange),
-        };
-        self.edit(id, |group| {
-            let count = if is_log { &mut group.shape.logs } else { &mut group.shape.storage };
-            *count = if is_member { *count + 1 } else { count.saturating_sub(1) };
-        });
         Ok(())
     }
 

@@ -173,8 +173,8 @@ pub enum Phase {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct GroupRecord {
-    /// The group's peer list. Version 0 means that this is a home group that the operator still
-    /// manages, and the list is only a copy of its reported members.
+    /// The group's peer list. Version 0 means that this is a home group that the planner does not
+    /// manage yet, and the list is only a copy of its reported members.
     pub roster: PeerList,
     /// The members that are log replicas.
     pub logs: ReplicaSet,
@@ -238,7 +238,7 @@ impl GroupRecord {
         self.logs.contains(member.slot)
     }
 
-    /// Returns whether the control plane, and not the operator, chooses the group's members.
+    /// Returns whether the control plane chooses the group's members.
     #[must_use]
     pub fn is_managed(&self) -> bool {
         self.roster.version > 0

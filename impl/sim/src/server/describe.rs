@@ -5,8 +5,7 @@ use ringleader_wire::Command;
 
 /// Returns a short description of a message, and whether it is a routine message such as a
 /// heartbeat.
-#[must_use]
-pub fn describe_message(message: &Message<Command>) -> (String, bool) {
+pub(super) fn describe_message(message: &Message<Command>) -> (String, bool) {
     let entries = |entries: &[Entry<Command>]| match entries {
         [] => "nothing".to_owned(),
         [first, ..] => format!("{} of t{}", entries.len(), first.term.0),

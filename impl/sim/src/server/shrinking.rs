@@ -3,7 +3,7 @@
 /// Shrinks a plan by delta debugging (Zeller and Hildebrandt 2002). Tries to remove consecutive
 /// chunks of the list that `parts` selects, starting with half of the list and then halving the
 /// chunk size. `still_fails` returns `None` to end the search.
-pub fn drop_parts<P: Clone, T>(
+pub(super) fn drop_parts<P: Clone, T>(
     best: &mut P,
     parts: impl Fn(&mut P) -> &mut Vec<T>,
     still_fails: &mut impl FnMut(&P) -> Option<bool>,
