@@ -40,8 +40,7 @@ pub(super) enum Request {
     Report,
     Revive(DisasterRestore),
     Upload(Upload),
-    /// Reports that a table may have journals that are not in the backup catalog. This request
-    /// needs feature level 6.
+    /// Reports that a table may have journals that are not in the backup catalog.
     Forgotten(TableId, TableName),
 }
 

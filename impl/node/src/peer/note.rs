@@ -2,7 +2,7 @@
 //! frames for a third node.
 //!
 //! Notes share [`SPACE_SERVICE`] with the notices about full disks, which are 1 or 24 bytes long.
-//! No note has either length, so earlier releases ignore all notes.
+//! No note has either length.
 
 use crate::limits::SPACE_SERVICE;
 use bytes::{Bytes, BytesMut};

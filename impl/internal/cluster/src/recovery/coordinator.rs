@@ -18,7 +18,7 @@ use crate::clock::unix_ms;
 use crate::control::messages::encode;
 use ringleader_core::ids::Term;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_group_state::{cluster, control, recovery};
+use ringleader_group_state::{cluster, control};
 use ringleader_protocols::control::{Extent, NodeState, State, child_peer_list};
 use ringleader_protocols::history::Era;
 use ringleader_protocols::host::{GroupId, InitialConfig, NodeId};
@@ -394,7 +394,10 @@ impl Coordinator<'_> {
             Step::SkipSequences => Restore::SkipSequences(self.attempt.recovery.floor()),
             Step::RecordCreations => Restore::RecordCreations,
         };
-        write(recovery::entry(&change, unix_ms()).map_err(|it| it.to_string()))
+        write(
+            ringleader_group_state::recovery::entry(&change, unix_ms())
+                .map_err(|it| it.to_string()),
+        )
     }
 
     /// Returns the initial configuration of a child group. If the child already exists, the

@@ -27,7 +27,7 @@ pub enum ChangeError {
 ///
 /// The record takes the most common master key and the most common value of each setting. As
 /// exceptions, it takes the longest grace period, and requires signatures if any node does. Returns
-/// `None` while a node runs an older release, which does not report its values.
+/// `None` if a report lacks its values.
 fn first(reports: &BTreeMap<NodeId, Report>, is_everyone: bool) -> Option<Agreed> {
     let all: Vec<&Values> =
         reports.values().map(|it| it.running.as_ref()).collect::<Option<_>>()?;
