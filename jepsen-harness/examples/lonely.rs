@@ -95,7 +95,7 @@ fn serve(mut stream: &TcpStream, id: u8, items: &Items) -> Result<()> {
                     value.rsplit('.').next().unwrap_or_default().clone_into(&mut operation);
                 }
                 _ if line.starts_with("GET /ringleader/health") => {
-                    "health".clone_into(&mut operation)
+                    "health".clone_into(&mut operation);
                 }
                 _ if line.trim().is_empty() => break,
                 _ => {}
