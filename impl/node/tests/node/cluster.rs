@@ -6,6 +6,7 @@ mod events;
 mod handshake;
 mod hosts;
 mod list;
+mod stalls;
 
 use bytes::BytesMut;
 use list::{List, append, number};
@@ -772,32 +773,5 @@ fn answers_to_an_earlier_process_are_not_taken_for_ours() {
         puppet.answer(earlier, Response::Done(append(99))).await;
         puppet.answer(forward.0, Response::Done(append(0))).await;
         assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
-    });
-}
-
-#[test]
-fn a_node_whose_disk_stalls_says_so() {
-    on_one_thread(Clock::Real, async {
-        let group = Group::new(Duration::from_millis(100)).await;
-        let mut group = Group { size: 1, segment_length: 8 << 20, ..group };
-        let faults = DiskFaults::default();
-        let disk = FaultyDisk::new(Arc::new(SimulatedDisk::new()), faults.clone()).unwrap();
-        group.disks.insert(ReplicaId(0), Arc::new(disk));
-        let node = group.start(ReplicaId(0)).await;
-        node.write(7).await;
-        let sync_delay = Duration::from_secs(4);
-        faults.set(DiskSetting { sync_delay, sync_fails: true, ..DiskSetting::default() });
-        let (pipe, large) = (Pipe::into(from_ref(&node.handle)), Command::from(vec![0; 1 << 20]));
-        let count = (LOG_BACKLOG_BYTES_MAX / large.len()) as u64;
-        let last = node.handle.status().last.0 + count;
-        for number in 0..count {
-            pipe.write(0, number, large.clone()).await;
-        }
-        while node.handle.status().last.0 < last {
-            tokio::task::yield_now().await;
-        }
-        // Pause the clock, so that from here on only the disk takes time.
-        tokio::time::pause();
-        assert_eq!(node.handle.write(append(8)).await, Outcome::Refused(RefusedBecause::Stalled));
     });
 }

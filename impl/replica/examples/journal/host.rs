@@ -2,8 +2,6 @@
 //! carries out its effects, without doing any I/O itself. The runtime passes events to
 //! [`Host::handle`] and carries out what [`Host::take`] returns.
 
-use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use ringleader_core::group::{
     Answer, Ask, Config, Durable, Entry, Group, Message, Payload, Request, Timer, Told, Write,
 };
@@ -84,7 +82,7 @@ pub(crate) struct Host {
     reads: BTreeMap<LogIndex, Vec<RequestId>>,
     timers: BTreeMap<Timer, Tick>,
     /// For the jitter of timers; replicas must not draw the same.
-    random: SplitMix64,
+    random: u64,
     actions: Vec<Action>,
 }
 
@@ -116,7 +114,7 @@ impl Host {
             writes: BTreeMap::new(),
             reads: BTreeMap::new(),
             timers: BTreeMap::new(),
-            random: SplitMix64::seed_from_u64(now.0 ^ u64::from(config.id.0) << 32),
+            random: now.0 ^ u64::from(config.id.0) << 32,
             actions: Vec::new(),
         };
         host.carry_out(now);
@@ -200,7 +198,7 @@ impl Host {
                         self.once_durable(after, Action::Ended { id, answer });
                     }
                     Effect::Arm { timer, delay, jitter } => {
-                        let at = now.0 + delay.0 + self.random.next_u64() % (jitter.0 + 1);
+                        let at = now.0 + delay.0 + self.draw() % (jitter.0 + 1);
                         self.timers.insert(timer, Tick(at));
                     }
                     Effect::Disarm { timer } => drop(self.timers.remove(&timer)),
@@ -219,6 +217,14 @@ impl Host {
         } else {
             self.held.entry(after).or_default().push(action);
         }
+    }
+
+    /// The generator `xorshift64*`, written out so that a copy of this file needs no further crate.
+    fn draw(&mut self) -> u64 {
+        self.random = (self.random | 1) ^ (self.random << 13);
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+        self.random.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 16
     }
 
     fn answer(&mut self, ask: Ask<Line>) -> Option<Told> {

@@ -520,9 +520,10 @@ impl Setup {
     }
 
     /// Decides whether `init` founds the cluster. The other clusters have listed members, as if an
-    /// earlier release had founded them.
+    /// earlier release had founded them. Those are the majority, because they have three copies from
+    /// the start: until a cluster has grown to three, it is spared the faults that lose data.
     fn choose_founding(&mut self) {
-        self.is_initialized = Random::fork(self.seed, 61).below(5) < 4;
+        self.is_initialized = !self.has_log_replica && Random::fork(self.seed, 61).below(5) == 0;
     }
 
     /// Chooses the page size in which nodes exchange their lists. Most clusters get short pages.

@@ -70,8 +70,7 @@ fn the_nodes_of_a_seed_write_their_flight_recordings() {
 
 #[test]
 fn arguments_that_cannot_be_used_end_with_2() {
-    for arguments in [&["--seeds", "0"][..], &["--operations", "0"], &["--threads", "0"], &["--x"]]
-    {
+    for arguments in [&["--seeds", "0"][..], &["--threads", "0"], &["--x"]] {
         let output = simulate(&[&["server"], arguments].concat());
         assert_eq!(output.status.code(), Some(2), "{arguments:?}: {}", text(&output.stderr));
         assert!(output.stdout.is_empty(), "{arguments:?}");

@@ -103,6 +103,7 @@ const RULES: &[Rule] = &[
             LINCHECK,
             NODE,
             API,
+            "ringleader-cluster",
             SERVER,
         ],
         never: &[CATALOG, "stateright"],

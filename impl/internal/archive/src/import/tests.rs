@@ -132,7 +132,8 @@ fn a_code_page_is_read_only_if_the_key_names_it() {
         }
     }
     let unmarked: Vec<_> = "id\n1\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    assert_eq!(rows(&CSV, &unmarked), [format!("1: {}", text::UNKNOWN_ENCODING)]);
+    let refusal = format!("1: {}; the rest of the file was not read", text::UNKNOWN_ENCODING);
+    assert_eq!(rows(&CSV, &unmarked), [refusal]);
     assert_eq!(rows_of("charset=utf-16le/a", &CSV, &unmarked), rows(&CSV, b"id\n1\n"));
     let unknown = [format!("2: {}", text::UNKNOWN_ENCODING)];
     assert_eq!(rows_of("charset=sjis/a", &CSV, b"id,name\n1,\x83"), unknown);

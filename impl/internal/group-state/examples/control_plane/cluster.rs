@@ -312,13 +312,16 @@ impl Cluster {
             self.timers.remove(&(at, id, add));
             self.changed.insert(id);
             let group = self.groups.get_mut(&id).expect("no group is deleted");
-            let is_down = |add| {
-                group.replicas.iter().any(|it| it.1.0 == slot_of(add) && self.down.contains(it.0))
+            // A replica catches up only once its node runs, and has been told to create it.
+            let is_running = |add| {
+                group.replicas.iter().any(|it| it.1.0 == slot_of(add) && !self.down.contains(it.0))
             };
             match add {
                 None => group.is_ripe = true,
                 Some(_) if group.learner != add => {}
-                Some(add) if is_down(add) => drop(self.timers.insert((at + SECOND, id, Some(add)))),
+                Some(add) if !is_running(add) => {
+                    drop(self.timers.insert((at + SECOND, id, Some(add))))
+                }
                 Some(add) => group.apply(add),
             }
         }
