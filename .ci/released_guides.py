@@ -47,12 +47,13 @@ def fragments() -> str:
     """Returns a library with the guides' fragments, each in a function that supplies what it assumes."""
     nodes = "Vec<std::net::SocketAddr>"
     return f"""#![allow(unused)]
+use std::time::Duration;
 use lincheck::{{Model, Stream, check, decide}};
 mod access {{ {block("reference/native-protocol", "Access::default")} }}
 async fn regions(east_nodes: {nodes}, west_nodes: {nodes}, request: serde_json::Value) {{
     {block("guide/global-tables", "Regions::new")}
 }}
-fn session(nodes: {nodes}, timeout: std::time::Duration) -> Result<(), Box<dyn std::error::Error>> {{
+fn session(nodes: {nodes}, timeout: Duration) -> Result<(), Box<dyn std::error::Error>> {{
     use ringleader_client::Cluster;
     {block("guide/session-tokens", "Session::new")}
     Ok(())
@@ -118,7 +119,7 @@ def projects(port: int) -> dict[str, tuple[str, dict[str, str]]]:
             },
         ),
         "harness": (
-            '[dependencies]\nanyhow = "1"\ntempfile = "3"\n' + ours("jepsen-harness"),
+            '[dependencies]\nanyhow = "1"\ntempfile = "3"\ntokio = "1"\n' + ours("jepsen-harness"),
             {"src/main.rs": released("jepsen-harness/examples/in_a_test.rs")},
         ),
         # The cluster that the client's program needs.
