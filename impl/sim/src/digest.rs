@@ -30,6 +30,7 @@ impl Digest {
 }
 
 /// Returns the digest of some bytes.
+#[cfg(feature = "server")]
 pub(crate) fn of(bytes: &[u8]) -> u64 {
     let mut digest = Digest::new();
     digest.write(bytes);

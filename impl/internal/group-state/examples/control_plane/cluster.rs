@@ -320,7 +320,7 @@ impl Cluster {
                 None => group.is_ripe = true,
                 Some(_) if group.learner != add => {}
                 Some(add) if !is_running(add) => {
-                    drop(self.timers.insert((at + SECOND, id, Some(add))))
+                    self.timers.insert((at + SECOND, id, Some(add)));
                 }
                 Some(add) => group.apply(add),
             }

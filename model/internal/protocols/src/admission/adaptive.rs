@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 ///
 /// ```
 /// let wants = [300, 10, 10, 10, 10, 10, 10, 10, 10, 10];
-/// let rates = crate::admission::adaptive::allocate(1_000, &wants);
+/// let rates = ringleader_protocols::admission::adaptive::allocate(1_000, &wants);
 /// assert_eq!(rates, [300, 77, 77, 77, 77, 77, 77, 77, 77, 77]);
 /// ```
 #[must_use]
