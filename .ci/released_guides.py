@@ -167,9 +167,9 @@ def check(root: Path) -> None:
         subprocess.run(["cargo", "--quiet", *arguments], cwd=root, env=environment, check=True)
 
     expect(root, "lock-server check first", 1, "is violated")
-    expect(root, "lock-server check third", 0, "565")
+    expect(root, "lock-server check third", 0, "565 states")
     expect(root, "lock-checker check late-start", 1, "at most one client holds the lock is violated")
-    expect(root, "lock-service check long-wait", 0, "9224")
+    expect(root, "lock-service check long-wait", 0, "9,224 states")
     expect(root, "lock-service simulate 0", 0, "300 seeds pass")
     member = f"0 counted 127.0.0.1:{free_port()}"
     expect(root, f"counter init {member}", 0, "")
