@@ -21,6 +21,8 @@ RELEASE = "3d75ac93"
 CHECKOUT = Path(__file__).resolve().parents[1]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")).resolve() / "released-guides"
 
+SERVER_MAIN = "fn main() -> std::process::ExitCode { ringleader::run() }"
+
 # The changelog's upgrade steps for these programs, each as the old text and the new.
 EDITS: list[tuple[str, str]] = []
 
@@ -123,7 +125,7 @@ def projects(port: int) -> dict[str, tuple[str, dict[str, str]]]:
             {"src/main.rs": released("jepsen-harness/examples/in_a_test.rs")},
         ),
         # The cluster that the client's program needs.
-        "server": ("[dependencies]\n" + ours("ringleader"), {"src/main.rs": "fn main() { ringleader::run(); }"}),
+        "server": ("[dependencies]\n" + ours("ringleader"), {"src/main.rs": SERVER_MAIN}),
     }
 
 
