@@ -1,6 +1,6 @@
 //! The rules that prune the search, each of which can be switched off.
 
-/// The set of rules that a search uses. All are enabled by default. See the [search](super) for
+/// The set of rules that a search uses. All are enabled by default. See the module `search` for
 /// their definitions.
 ///
 /// The verdict does not depend on the rules. A search without some rule is slower, and serves as a

@@ -56,7 +56,7 @@ fn the_nodes_of_a_seed_write_their_flight_recordings() {
     ];
     let output = simulate(&arguments);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
-    for node in [0, 64, 65] {
+    for node in 0..3 {
         let file = std::fs::File::open(flights.join(format!("seed-0/node-{node}-1.recording")));
         let (_, mut reader) = Reader::open(file.unwrap()).unwrap();
         let mut events = std::iter::from_fn(|| reader.turn().unwrap()).flatten();

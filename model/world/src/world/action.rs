@@ -38,7 +38,7 @@ pub enum Action {
     LoseAll,
     /// A node's host takes the n-th of its possible background actions.
     Chore(u8, u8),
-    /// Time passes; see [`crate::world::clock::Clocks::ways`].
+    /// Time passes; see `Clocks::ways`.
     Pass(u8),
     /// A node is paused.
     Pause(u8),

@@ -20,7 +20,7 @@ const WITHOUT_CORE_ASSERTIONS: [&str; 4] = [
     "--config=profile.dev.package.ringleader-core.overflow-checks=false",
 ];
 
-/// The programs and tests of a workspace, with every mutant behind [`SWITCH`].
+/// The programs and tests of a workspace, with every mutant behind one run-time switch.
 ///
 /// The build always contains all mutants, even if only some are tried, so that later runs need not
 /// recompile. A mutant that cannot be switched, or does not compile behind the switch, is patched
