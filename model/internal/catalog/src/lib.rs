@@ -15,6 +15,7 @@
 //! |---|---|
 //! | [`protocols`] | An adapter and a catalog of models for each of Ringleader's protocols. |
 //! | [`models`] | All models in one list, by tier. |
+//! | `source` | The source of the protocols, line by line. |
 //! | [`mutation`] | Mutation testing: builds the workspace with one rule broken. |
 #![forbid(unsafe_code)]
 #![cfg_attr(
@@ -24,6 +25,7 @@
 
 pub mod mutation;
 pub mod protocols;
+mod source;
 
 // This module instantiates both engines for every protocol, which takes minutes to compile.
 // Unit tests do not need it.

@@ -1,5 +1,6 @@
 //! `model`: checks the protocol models, replays counterexamples and runs mutation tests.
 
+mod generated;
 mod mutants;
 mod quorum;
 
@@ -29,6 +30,7 @@ use std::process::{Command, ExitCode};
   model check textbook && model replay target/model/textbook.trace --html trace.html
   model explore even
   model mutants ack-before-fsync
+  model mutants --generate 300 --seed 1 --resume
   model quorum --copies 2
 
 Exit codes: 0 as expected, 1 a property is violated or not exercised (for mutants: one survived,

@@ -1,16 +1,19 @@
-//! `model mutants`: mutation tests. Each mutant must be killed by a model, the simulator or a test.
+//! `model mutants`: mutation tests. Each mutant must be killed by a model, the loop of a protocol, the simulator or a
+//! test.
 
+use super::generated::Draw;
 use super::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use crate::models;
+use crate::mutation::judge::{Ending, Judge, Judgement};
 use crate::mutation::{
-    Check, Mutant, ServerSeeds, SwitchedBuild, Test, all, record_seed, workspace_root,
+    Check, Mutant, ServerSeeds, SwitchedBuild, Test, all, in_folder, record_seed, workspace_root,
 };
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
@@ -19,6 +22,9 @@ use std::time::Instant;
 pub(crate) struct Mutants {
     /// Mutants to run [default: all]: file names in model/mutants, without the extension.
     names: Vec<String>,
+    /// Take the mutants from this folder instead of model/mutants.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "refresh_seeds")]
+    from: Option<PathBuf>,
     /// Run only the mutants that this kind of check should kill.
     #[arg(long, value_enum, value_name = "CHECK")]
     by: Option<By>,
@@ -44,12 +50,18 @@ pub(crate) struct Mutants {
     /// Build the server with this mutant, and print its path.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["names", "list"])]
     build_server: Option<String>,
+    #[command(flatten)]
+    draw: Draw,
+    #[command(flatten)]
+    judge: Judge,
 }
 
 /// The kinds of check that kill mutants.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum By {
     Model,
+    /// `check --protocol`, for the mutants that name protocols.
+    Loop,
     /// Includes the mutants that list the simulator in addition to another check.
     Simulator,
     Test,
@@ -59,6 +71,7 @@ impl By {
     fn should_kill(self, mutant: &Mutant) -> bool {
         self == match mutant.check {
             Check::Model { .. } => Self::Model,
+            Check::Loop { .. } => Self::Loop,
             Check::Simulator { .. } => Self::Simulator,
             Check::Test(_) => Self::Test,
         }
@@ -109,15 +122,38 @@ struct Kill {
     property: String,
     /// The length of the counterexample in steps, or the number of seeds needed. Zero for a test.
     depth: u64,
+    /// The model or other check that failed, within the loop of a protocol. Empty for other kinds of check.
+    within: String,
     /// A diagram of the failing execution. Empty for a test.
     diagram: String,
+}
+
+impl From<Judgement> for Outcome {
+    fn from(Judgement { ending, place, report }: Judgement) -> Self {
+        match ending {
+            Ending::Violated | Ending::Panicked => Self::Killed(Kill {
+                property: text_of(&report["property"]),
+                depth: report["steps"].as_u64().unwrap_or_default(),
+                within: place,
+                diagram: text_of(&report["diagram"]),
+            }),
+            Ending::TimedOut => Self::Undecided(place),
+            Ending::Vacuous | Ending::Crashed | Ending::Undecided => {
+                Self::Survived(format!("the loop of {place}, {},", ending.describe()))
+            }
+            Ending::Survived => Self::Survived("the loop".to_owned()),
+        }
+    }
 }
 
 impl Mutants {
     pub(crate) fn run(mut self) -> Result<ExitCode> {
         self.by = self.by.or(self.refresh_seeds.then_some(By::Simulator));
         let root = workspace_root()?;
-        let all = all(&root)?;
+        if self.draw.count.is_some() {
+            return self.draw.run(&root, &self.judge, self.list, self.json);
+        }
+        let all = self.from.as_deref().map_or_else(|| all(&root), in_folder)?;
         if let Some(name) = &self.build_server {
             let mutant = select(&all, std::slice::from_ref(name))?.remove(0);
             return build_server(&root, all, &mutant);
@@ -230,6 +266,7 @@ impl Mutants {
     fn try_one(&self, build: &mut SwitchedBuild, mutant: &Mutant) -> Result<Outcome> {
         match &mutant.check {
             Check::Model { model, .. } => self.try_models(build, mutant, model),
+            Check::Loop { protocols } => Ok(self.judge.judge(build, mutant, protocols)?.into()),
             Check::Simulator { seeds } => self.try_server(build, mutant, *seeds),
             Check::Test(test) => Ok(if build.passes(test, Some(mutant))? {
                 Outcome::Survived(test.target.clone())
@@ -237,6 +274,7 @@ impl Mutants {
                 Outcome::Killed(Kill {
                     property: test.name.clone(),
                     depth: 0,
+                    within: String::new(),
                     diagram: String::new(),
                 })
             }),
@@ -305,7 +343,9 @@ impl Mutants {
     fn smaller_models(&self, check: &Check) -> Vec<&'static str> {
         match check {
             Check::Model { model, property } if self.smallest => models::smaller(model, property),
-            Check::Model { .. } | Check::Simulator { .. } | Check::Test(_) => Vec::new(),
+            Check::Model { .. } | Check::Loop { .. } | Check::Simulator { .. } | Check::Test(_) => {
+                Vec::new()
+            }
         }
     }
 }
@@ -356,6 +396,7 @@ fn try_model(build: &mut SwitchedBuild, model: &str, mutant: &Mutant) -> Result<
         Some("violated") if report["property"] == property => Outcome::Killed(Kill {
             property: property.to_owned(),
             depth: report["steps"].as_u64().unwrap_or_default(),
+            within: String::new(),
             diagram: text_of(&report["diagram"]),
         }),
         Some("incomplete") => Outcome::Undecided(model.to_owned()),
@@ -378,6 +419,7 @@ fn try_simulator(build: &mut SwitchedBuild, seeds: &Seeds, mutant: &Mutant) -> R
             Outcome::Killed(Kill {
                 property: text_of(&violation["check"]),
                 depth: seed + 1,
+                within: String::new(),
                 diagram: text_of(&simulated["diagram"]),
             })
         }
@@ -444,7 +486,12 @@ fn describe(tried: &Tried) -> String {
     let (by, expected) = (check.name(), check.expected());
     let head = format!("{name}: {verdict}, {seconds:.1} s\n  broken rule: {rule}\n");
     match outcome {
-        Outcome::Killed(Kill { property, depth, diagram }) => match check {
+        Outcome::Killed(Kill { property, depth, within, diagram }) => match check {
+            Check::Loop { .. } => {
+                format!(
+                    "{head}  {property} is violated in {within} after {depth} steps\n\n{diagram}\n"
+                )
+            }
             Check::Model { model, .. } => {
                 format!(
                     "{head}  {property} is violated in model {model} after {depth} steps\n\n{diagram}\n"
@@ -489,6 +536,9 @@ fn mutant_value(tried: &Tried) -> Value {
     match outcome {
         Outcome::Killed(kill) => {
             value["property"] = json!(kill.property);
+            if !kill.within.is_empty() {
+                value["killed_in"] = json!(kill.within);
+            }
             value["depth"] = json!(kill.depth);
             value["diagram"] = json!(kill.diagram);
         }

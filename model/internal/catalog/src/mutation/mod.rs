@@ -1,12 +1,15 @@
 //! Mutation testing: builds the workspace with one rule broken, to show that a check catches it.
 //!
 //! A mutant is a small file in `model/mutants`. It holds a text that occurs exactly once in one source
-//! file, its replacement, and the check that must kill it: a model's property, the simulator or a
-//! test. Production sources contain no mutant code.
+//! file, its replacement, and the check that must kill it: a model's property, the whole loop of a
+//! protocol, the simulator or a test. Further mutants are generated from the source. Production sources contain no
+//! mutant code.
 //!
 //! Mutants are built in a copy of the workspace, the `ScratchWorkspace`. Nearly all of them share one build, in which the
 //! environment variable `SWITCH` selects a mutant at run time.
 
+pub(crate) mod generated;
+pub(crate) mod judge;
 mod schemata;
 mod scratch_workspace;
 mod switched;
@@ -77,6 +80,11 @@ pub enum Check {
         /// The property.
         property: String,
     },
+    /// `model check --protocol` must show a counterexample for one of these protocols.
+    Loop {
+        /// The protocols, in the order in which they are tried.
+        protocols: Vec<String>,
+    },
     /// One of the first seeds of `simulate server` must find a violation.
     Simulator {
         /// The maximum number of seeds to try.
@@ -105,17 +113,19 @@ impl Check {
     pub fn name(&self) -> &str {
         match self {
             Self::Model { model, .. } => model,
+            Self::Loop { .. } => "loop",
             Self::Simulator { .. } => "simulator",
             Self::Test(test) => &test.target,
         }
     }
 
-    /// Returns the property or test that must fail. For the simulator, where that is not known in
-    /// advance, returns a placeholder.
+    /// Returns the property or test that must fail. Where that is not known in advance, returns
+    /// a placeholder.
     #[must_use]
     pub fn expected(&self) -> &str {
         match self {
             Self::Model { property, .. } => property,
+            Self::Loop { .. } => "a property",
             Self::Simulator { .. } => "a promise",
             Self::Test(test) => &test.name,
         }
@@ -133,6 +143,7 @@ struct Written {
     replace: String,
     model: Option<String>,
     property: Option<String>,
+    protocols: Option<Vec<String>>,
     #[serde(default)]
     also_in: Vec<String>,
     /// The maximum number of seeds of `simulate server` to try. May be given in addition to another
@@ -152,15 +163,20 @@ impl Written {
         ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
         ensure!(self.seed.is_none() || self.server.is_some(), "seed needs server");
         ensure!(self.having.is_empty() || self.server.is_some(), "having needs server");
-        let is_only_check = self.model.is_none() && self.test.is_none();
+        let is_only_check = self.model.is_none() && self.protocols.is_none() && self.test.is_none();
         let (recorded, having) = (self.seed, self.having);
         let server = self.server.map(|count| ServerSeeds { count, recorded, having });
         let simulator = self.server.filter(|_| is_only_check);
-        let check = match (self.model, self.property, simulator, self.test) {
-            (Some(model), Some(property), None, None) => Check::Model { model, property },
-            (None, None, Some(seeds), None) => Check::Simulator { seeds },
-            (None, None, None, Some(test)) => Check::Test(test),
-            _ => bail!("it must name a model and a property, or the simulator's seeds, or a test"),
+        let check = match (self.model, self.property, self.protocols, simulator, self.test) {
+            (Some(model), Some(property), None, None, None) => Check::Model { model, property },
+            (None, None, Some(protocols), None, None) if !protocols.is_empty() => {
+                Check::Loop { protocols }
+            }
+            (None, None, None, Some(seeds), None) => Check::Simulator { seeds },
+            (None, None, None, None, Some(test)) => Check::Test(test),
+            _ => bail!(
+                "it must name a model and a property, or protocols, or the simulator's seeds, or a test"
+            ),
         };
         let Self { rule, source, file, find, replace, also_in, cluster, .. } = self;
         Ok(Mutant { name, rule, source, file, find, replace, check, also_in, cluster, server })
@@ -173,8 +189,12 @@ impl Written {
 ///
 /// If the directory or a file in it cannot be read, or is not a mutant.
 pub fn all(root: &Path) -> Result<Vec<Mutant>> {
-    let directory = root.join("model").join("mutants");
-    let entries = std::fs::read_dir(&directory);
+    in_folder(&root.join("model").join("mutants"))
+}
+
+/// Reads the mutants of a folder, sorted by name.
+pub(crate) fn in_folder(directory: &Path) -> Result<Vec<Mutant>> {
+    let entries = std::fs::read_dir(directory);
     let entries = entries.with_context(|| format!("no mutants in {}", directory.display()))?;
     let mut mutants = Vec::new();
     for entry in entries {
@@ -190,6 +210,11 @@ pub fn all(root: &Path) -> Result<Vec<Mutant>> {
     }
     mutants.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(mutants)
+}
+
+/// Returns the directory in which the mutants of a workspace are built.
+pub(crate) fn scratch_directory(root: &Path) -> PathBuf {
+    scratch_workspace::ScratchWorkspace::of(root).directory
 }
 
 /// Records a seed of `simulate server` in a mutant's file. If `seed` is `None`, removes the
@@ -267,7 +292,9 @@ mod tests {
         assert_eq!((test.name(), test.expected()), ("t", "n"));
         let model = parse("model = 'crash'\nproperty = 'COMMIT-1'").unwrap();
         assert_eq!((model.name(), model.expected()), ("crash", "COMMIT-1"));
-        for rest in ["", "model = 'crash'", "property = 'b'\nserver = 1"] {
+        let protocols = vec!["split".to_owned()];
+        assert_eq!(parse("protocols = ['split']\nserver = 1").unwrap(), Check::Loop { protocols });
+        for rest in ["", "protocols = []", "model = 'crash'", "property = 'b'\nserver = 1"] {
             let error = parse(rest).unwrap_err().to_string();
             assert!(error.starts_with("it must name a model"), "{error}");
         }

@@ -102,6 +102,15 @@ impl SwitchedBuild {
         Ok(command)
     }
 
+    /// Builds the programs of `model check --protocol` as a designer does, with all assertions. Returns a command that
+    /// runs `model` with this mutant or with none.
+    pub(crate) fn looping_checker(&mut self, mutant: Option<&Mutant>) -> Result<Command> {
+        self.build(&["build", "--workspace", "--bin", "model", "--bin", "prove"], mutant)?;
+        let mut command = Command::new(self.scratch_workspace.program_of("debug", "model"));
+        command.env(SWITCH, label(mutant));
+        Ok(command)
+    }
+
     /// Builds a program, and returns the path of a script that runs it with this mutant in any environment. Later
     /// builds leave the script and its program as they are.
     ///
@@ -142,6 +151,8 @@ impl SwitchedBuild {
             let output = cargo.arg("--message-format=json").stderr((self.progress)()).output();
             let output = output.context("cannot start cargo")?;
             if output.status.success() {
+                // Two builds of one program with different settings leave it at the same path.
+                self.built.retain(|it| !(it.starts_with("build") && line.starts_with("build")));
                 self.built.insert(line);
                 return Ok(());
             }

@@ -28,6 +28,12 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                     assert!(is_claimed, "{name}: {model} does not claim {property}");
                 }
             }
+            Check::Loop { protocols } => {
+                for protocol in protocols {
+                    let is_known = models.iter().any(|it| it.subject() == protocol);
+                    assert!(is_known, "{name}: no protocol {protocol}");
+                }
+            }
             Check::Simulator { seeds } => assert!((1..=10_000).contains(seeds), "{name}"),
             Check::Test(wanted) => {
                 // The test function's name is the last segment of the test's path.
