@@ -175,27 +175,43 @@ fn correct_steps_hold() {
     released.log.release(LogIndex(2));
     let restart = vec![started(FOLLOWER, released)];
     judge(FOLLOWER, vec![learns(2, 0), restart.clone()], 0);
-    is_wrong(FOLLOWER, vec![learns(2, 1), restart], "which it has never applied");
+    let said = judge(FOLLOWER, vec![learns(2, 1), restart], 3);
+    assert!(said.contains("which it has never applied"), "{said}");
 }
 
 #[test]
 fn a_restart_recovers_exactly_what_was_durable() {
-    let mut released = disk(Some(LEADER), &COMMANDS);
-    released.log.release(LogIndex(2));
     let mut reconfigured = Durable { term: TERM, vote: Some(LEADER), ..Durable::default() };
     reconfigured.log.install(mark(2, 2));
     for (found, cause) in [
         (disk(Some(LEADER), &[11, 99]), "another entry 2"),
         (disk(Some(LEADER), &[99, 12]), "another entry 1"),
         (disk(Some(LEADER), &[11]), "a log up to 1@t1"),
-        (disk(Some(LEADER), &[11, 12, 13]), "a log up to 3@t1"),
         (disk(None, &COMMANDS), "with no vote"),
         (disk(Some(ReplicaId(2)), &COMMANDS), "with a vote for replica 2"),
-        (Durable { term: Term(2), ..disk(Some(LEADER), &COMMANDS) }, "restarts in term 2"),
         (reconfigured, "another configuration"),
-        (released, "which it has never applied"),
     ] {
         is_wrong(FOLLOWER, vec![vec![started(FOLLOWER, found)]], cause);
+    }
+
+    let write = Write::Append { after: LogIndex(2), entries: entries(&[13]) };
+    let state =
+        reached(3, |it| (it.is_leader, it.commit, it.applied) = (true, LogIndex(2), LogIndex(1)));
+    let mut released = disk(Some(LEADER), &[11, 12, 13]);
+    released.log.release(LogIndex(3));
+    let turns =
+        vec![vec![logged(3, write), state], vec![synced(3)], vec![started(LEADER, released)]];
+    is_wrong(LEADER, turns, "without entry 3, which it has never applied");
+}
+
+#[test]
+fn a_restart_that_an_unrecorded_process_explains_is_void() {
+    let mut released = disk(Some(LEADER), &COMMANDS);
+    released.log.release(LogIndex(2));
+    let later = Durable { term: Term(2), ..disk(None, &COMMANDS) };
+    for found in [disk(Some(LEADER), &[11, 12, 13]), later, released] {
+        let said = judge(FOLLOWER, vec![vec![started(FOLLOWER, found)]], 3);
+        assert!(said.contains("the recordings are incomplete"), "{said}");
     }
 }
 

@@ -40,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::rc::Rc;
+pub(super) use storage::NeverApplied;
 use storage::Storage;
 use writes::OpenWrite;
 

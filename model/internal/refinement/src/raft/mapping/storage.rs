@@ -13,6 +13,16 @@ use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_proof::Structure;
 use std::rc::Rc;
 
+/// The error of a restart whose disk is right, except that it has dropped this entry from memory.
+#[derive(Debug)]
+pub(in crate::raft) struct NeverApplied(pub(in crate::raft) LogIndex);
+
+impl std::fmt::Display for NeverApplied {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "it restarts without entry {}, which it has never applied", self.0.0)
+    }
+}
+
 #[derive(Clone, Copy, Default)]
 pub(super) struct Storage {
     /// The vote in the last hard state that was written. `disk_vote` is the vote in the last hard
@@ -152,8 +162,7 @@ impl Turn<'_> {
         let released = disk.log.released();
         ensure!(
             released <= reached.max(trimmed).max(self.mapping.origin.index),
-            "it restarts without entry {}, which it has never applied",
-            released.0
+            NeverApplied(released)
         );
         self.event(Event::Crashed)
     }

@@ -7,7 +7,7 @@
 mod load;
 mod sent;
 
-use super::mapping::{Event, Mapping, Memory, Run};
+use super::mapping::{Event, Mapping, Memory, NeverApplied, Run};
 use crate::report::{Finding, Row, Verdict};
 use anyhow::{Result, bail, ensure};
 use load::{Batch, History};
@@ -124,6 +124,8 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
         may_trim: LogIndex::ZERO,
         has_state: false,
     };
+    let states = histories.iter().flat_map(|it| &it.batches).filter_map(|it| it.reached);
+    let (committed, mut gap) = (states.map(|it| it.commit).max().unwrap_or_default(), None);
     let mut replicas: Vec<Replica> = histories.into_iter().map(new).collect();
     let (mut turns, mut before) = (0, None);
     while before.replace(turns) != Some(turns) {
@@ -132,8 +134,19 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
             while let Some(batch) =
                 replica.history.batches.pop_front_if(|it| group.awaited(id, it).is_none())
             {
-                let place = batch.place;
+                let (place, is_ahead) = (batch.place, replica.restarts_ahead(&batch));
                 if let Err(error) = group.replay(replica, batch) {
+                    // A process that kept no recording may have written more, or applied what was committed.
+                    if is_ahead
+                        || error.downcast_ref().is_some_and(|NeverApplied(it)| *it <= committed)
+                    {
+                        gap.get_or_insert(format!(
+                            "the recordings are incomplete: before {place}, replica {} has run without one: {error:#}\n",
+                            id.0
+                        ));
+                        replica.history.batches.clear();
+                        break;
+                    }
                     let text = format!(
                         "{place}, replica {}, is no step of the proved protocol: {error:#}\n",
                         id.0
@@ -143,6 +156,9 @@ fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
                 turns += 1;
             }
         }
+    }
+    if let Some(gap) = gap {
+        return Finding::failed(Verdict::Void, gap);
     }
     let wait_of = |replica: &Replica| {
         let (id, batch) = (replica.history.peer_id.slot, replica.history.batches.front()?);
@@ -261,6 +277,16 @@ impl Group {
 }
 
 impl Replica {
+    /// Returns whether a batch restarts the replica with a disk that is further on than all its recorded writes.
+    fn restarts_ahead(&self, batch: &Batch) -> bool {
+        let (Some(Recorded::Started(_, disk)), Some(known)) = (batch.events.first(), self.memory)
+        else {
+            return false;
+        };
+        (disk.term, disk.log.end(), disk.vote.is_some())
+            > (known.term, known.end, self.vote.is_some())
+    }
+
     /// Updates `has_state` from whatever a turn reveals about the kind of this replica.
     fn note_kind(&mut self, events: &[Recorded], reached: Option<State>, origin: LogEnd) {
         let id = self.history.peer_id.slot;
