@@ -151,10 +151,11 @@ fn labelled(path: &str, change: &str) -> String {
     if path.is_empty() { change.to_owned() } else { format!("{path}: {change}") }
 }
 
+/// Shortens a long value after one of its items if it has several, so that no field's name is cut.
 fn shortened(text: &str, most: usize) -> String {
-    text.char_indices()
-        .nth(most)
-        .map_or_else(|| text.to_owned(), |(at, _)| format!("{}…", &text[..at]))
+    let Some((full, _)) = text.char_indices().nth(most) else { return text.to_owned() };
+    let end = [", ", " "].iter().find_map(|it| Some(text[..full].rfind(it)? + it.len()));
+    format!("{}…", &text[..end.unwrap_or(full)])
 }
 
 #[cfg(test)]
@@ -187,6 +188,7 @@ mod tests {
         assert_eq!((changes.len(), &*changes[11]), (12, "and 9 more changes"));
         assert!(between("a", &"ü".repeat(500))[0].ends_with("ü…"));
         assert_eq!(parts("S { a: [1, 2], b: T { c: 3 } }"), ["a: [1, 2]", "b: T { c: 3 }"]);
+        assert_eq!(shortened("S { term: 1, commit: 2 }", 16), "S { term: 1, …");
         assert_eq!(parts("(1, 2)"), ["(1, 2)"]);
     }
 }

@@ -15,7 +15,7 @@
 //!
 //! An arrow in the margin leads from the end of a lasso's cycle back to its start.
 
-use crate::{Step, Trace, count_steps};
+use crate::{ASIDE, Step, Trace, count_steps};
 use std::fmt::Write as _;
 
 /// The width of each node's column, in characters.
@@ -115,13 +115,18 @@ fn picture(trace: &Trace) -> String {
 
 fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
     let width = if nodes == 1 { ONLY_COLUMN } else { COLUMN };
-    let mut line = Line::with_lifelines(nodes);
+    let beside = |at: usize, parts: Vec<String>| {
+        parts.into_iter().map(move |part| {
+            let mut line = Line::with_lifelines(nodes);
+            line.put(at + 2, &part);
+            line
+        })
+    };
+    let (at, mut line, mut rest) = (column(step.node), Line::with_lifelines(nodes), Vec::new());
     match step.from {
         Some(from) if from != step.node => {
             let (left, right) = (column(from.min(step.node)), column(from.max(step.node)));
-            let mut label = Line::with_lifelines(nodes);
-            label.put(left + 2, &fit(&step.what, right - left - 3));
-            picture.push(label);
+            picture.extend(beside(left, wrap(&step.what, right - left - 3)));
             let shaft = "─".repeat(right - left - 2);
             let arrow = if from < step.node {
                 format!("├{shaft}▶│")
@@ -131,47 +136,47 @@ fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
             line.put(left, &arrow);
         }
         _ => {
-            let at = column(step.node);
-            line.put(at, "●");
-            line.put(at + 2, &fit(&step.what, width - 3));
+            rest = wrap(&step.what, width - 3);
+            line.put(at, &format!("● {}", rest.remove(0)));
         }
     }
     line.put(0, &format!("{number:>3}"));
     picture.push(line);
+    picture.extend(beside(at, rest));
     for note in &step.notes {
-        for part in wrap(note, width - 4) {
-            let mut line = Line::with_lifelines(nodes);
-            line.put(column(step.node) + 2, &part);
+        let Some(aside) = note.strip_prefix(ASIDE) else {
+            picture.extend(beside(at, wrap(note, width - 4)));
+            continue;
+        };
+        for (number, part) in wrap(aside, ONLY_COLUMN).iter().enumerate() {
+            let mut line = Line::with_lifelines(1);
+            line.put(MARGIN + 2, &format!("{}{part}", if number == 0 { ASIDE } else { "  " }));
             picture.push(line);
         }
     }
 }
 
-/// Truncates the text with an ellipsis if it is longer than `width`.
-fn fit(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
-        return text.to_owned();
-    }
-    text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
-}
-
-/// Wraps the text into lines of at most `width` characters, breaking between words. A longer word
-/// is truncated.
+/// Wraps the text into lines of at most `width` characters, and drops nothing. Lines break between words. A longer word,
+/// such as the path of a field, breaks after a punctuation mark if it has one.
 pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
-    for word in text.split(' ') {
+    for mut word in text.split(' ') {
         let last = lines.last_mut().expect("there is a first line");
         let length = last.chars().count();
-        if length == 0 {
-            last.push_str(word);
-        } else if length + 1 + word.chars().count() <= width {
+        if length > 0 && length + 1 + word.chars().count() <= width {
             last.push(' ');
             last.push_str(word);
-        } else {
-            lines.push(word.to_owned());
+            continue;
         }
+        lines.pop_if(|it| it.is_empty());
+        while let Some((full, _)) = word.char_indices().nth(width) {
+            let end = word[..full].rfind(['.', '[', '(', ',']).map_or(full, |at| at + 1);
+            lines.push(word[..end].to_owned());
+            word = &word[end..];
+        }
+        lines.push(word.to_owned());
     }
-    lines.iter().map(|line| fit(line, width)).collect()
+    lines
 }
 
 #[cfg(test)]
@@ -211,8 +216,23 @@ after 4 steps: ELECTION-1 is violated
     }
 
     #[test]
-    fn long_words_are_cut() {
-        assert_eq!(fit("abcdef", 4), "abc…");
+    fn nothing_is_cut() {
         assert_eq!(wrap("aaaa bb c", 4), ["aaaa", "bb c"]);
+        assert_eq!(wrap("üüüüüü a", 4), ["üüüü", "üü a"]);
+        assert_eq!(wrap("a nodes.all[2].term: 1", 9), ["a", "nodes.", "all[2].", "term: 1"]);
+
+        let what = "a name that is longer than one column is wide".to_owned();
+        let step = Step { node: 1, from: None, notes: vec![format!("{ASIDE}{what}")], what };
+        let steps = vec![step.clone(), Step { from: Some(0), notes: Vec::new(), ..step }];
+        let trace = Trace { version: 1, model: "m".into(), nodes: 2, property: "P".into(), steps };
+        let expected = "
+  1   │                                 ● a name that is longer than one
+      │                                 │ column is wide
+      │ · a name that is longer than one column is wide
+      │ a name that is longer than one  │
+      │ column is wide                  │
+  2   ├────────────────────────────────▶│
+";
+        assert!(text(&trace).contains(expected), "{}", text(&trace));
     }
 }

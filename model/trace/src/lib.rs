@@ -30,6 +30,9 @@ pub const VERSION: u32 = 1;
 /// and it bounds what a corrupt file can make us allocate.
 pub const STEPS_MAX: usize = 100_000;
 
+/// The prefix of a note that is about more than its step's node. A diagram draws it across all columns.
+pub const ASIDE: &str = "· ";
+
 /// The prefix of a lasso's last step, which is followed by the number of the cycle's first step.
 const BACK: &str = "↺ back to step ";
 /// The last step of a lasso without a cycle.

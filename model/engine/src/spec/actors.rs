@@ -6,9 +6,6 @@
 use ringleader_trace::Step;
 use std::fmt::Debug;
 
-/// The longest message, in characters, that fits above the arrow between two neighboring columns.
-const LABEL_MAX: usize = 30;
-
 /// Returns whether `Action` is the action type of an `ActorModel`.
 pub(super) fn are_of_actors<Action>() -> bool {
     let name = std::any::type_name::<Action>();
@@ -33,8 +30,7 @@ pub(super) fn step(action: &dyn Debug, actors: u8) -> Option<Step> {
         "Deliver" => {
             let (to, rest) = id(rest)?;
             let what = rest.strip_prefix(", msg: ")?.strip_suffix(" }")?.to_owned();
-            let notes = (what.chars().count() > LABEL_MAX).then(|| format!("gets {what}"));
-            Some(Step { node: to, from: Some(node), what, notes: notes.into_iter().collect() })
+            Some(Step { node: to, from: Some(node), what, notes: Vec::new() })
         }
         "Drop" => {
             let (to, rest) = id(rest)?;

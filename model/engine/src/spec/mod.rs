@@ -31,6 +31,7 @@
 //! ```
 
 mod actors;
+mod asides;
 mod builder;
 mod checks;
 mod coverage;
@@ -53,6 +54,7 @@ mod verdict;
 mod walk;
 
 pub use crate::search::panics::NO_PANIC;
+pub use asides::{aside, is_narrating};
 pub use builder::Builder;
 pub use checks::{DEADLOCK, NO_PROPERTY, repeated_property, unknown_property};
 pub(crate) use coverage::LEFT_BOUNDARY;

@@ -1,5 +1,6 @@
 //! Converts a path of a [`Spec`] into a trace that shows what each step changed.
 
+use super::asides::asides_of;
 use super::checks::Demand;
 use super::typed::{Culprit, JUDGING, Mode, Transition};
 use super::{Spec, State, actors};
@@ -63,6 +64,8 @@ impl Spec {
         let mut steps: Vec<Step> = Vec::new();
         for ((_, state), (transition, next)) in path.iter().zip(&path[1..]) {
             let mut step = self.model.step(state, transition.action, false);
+            let take = || self.model.inner.take(&*state.value, transition.action);
+            step.notes.extend(asides_of(|| drop(caught(take))));
             if transition.panics.is_some() {
                 step.notes.extend(self.panic_of(state, transition).iter().flat_map(Panic::notes));
             } else {

@@ -144,6 +144,8 @@ pub(super) trait Dynamic: Send + Sync {
     fn start(&self, mode: Mode, out: &mut Successors);
     /// Takes the actions of a state, starting at index `first`.
     fn expand(&self, state: &dyn Value, start: u32, mode: Mode, first: u32, out: &mut Successors);
+    /// Takes one action of a state, and drops the result.
+    fn take(&self, state: &dyn Value, action: u32);
     fn holds(&self, state: &dyn Value, predicate: usize) -> bool;
     /// Describes the actions whose indexes satisfy `wanted` as trace steps. If `is_plain` is set,
     /// uses only [`Model::format_action`].
@@ -332,6 +334,12 @@ where
                 states.push(next);
             }
             out.transitions.push(it);
+        }
+    }
+
+    fn take(&self, state: &dyn Value, action: u32) {
+        if let Some(action) = self.actions(typed(state)).into_iter().nth(action as usize) {
+            self.model.next_state(typed(state), action);
         }
     }
 

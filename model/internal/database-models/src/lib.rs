@@ -23,6 +23,7 @@ mod forgetting;
 mod founding;
 mod global;
 mod history;
+mod ignored;
 mod member_changes;
 mod member_table;
 pub mod partition;
@@ -37,6 +38,8 @@ mod routing;
 mod session_token;
 mod sleep;
 pub mod transaction;
+
+pub use ignored::why_ignored;
 
 use ringleader_engine::Spec;
 

@@ -1,5 +1,6 @@
 //! Converts a path of actions into a readable trace.
 
+use super::sequel::{ignoring, sequel};
 use crate::world::node::{Node, NodeEvent};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
@@ -80,6 +81,9 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
         Ok(next) => next.unwrap_or_else(|| state.clone()),
         Err(panic) => return Step { notes: panic.notes(), ..step },
     };
+    if *action == Action::LoseAll {
+        return Step { notes: caught(|| sequel(world, &next)).unwrap_or_default(), ..step };
+    }
     let Some((id, node_event)) = world.node_event(state, action) else {
         // Time changes every node. Skip the protocol's own node descriptions, whose changes would
         // mostly be remaining durations that the step already implies.
@@ -96,6 +100,11 @@ pub(crate) fn tell<P: Protocol>(world: &World<P>, state: &State, action: &Action
             // This can panic even though `moved` did not, if the world skips steps that panic.
             Err(panic) => return Step { notes: panic.notes(), ..step },
         };
+    if let NodeEvent::Deliver { from, message } = &node_event
+        && let Ok(Some(why)) = caught(|| ignoring(protocol, before, *from, message))
+    {
+        step.notes.push(format!("is ignored{why}"));
+    }
     let mut sends: Vec<(Vec<u8>, String)> = Vec::new();
     for (to, message) in &out.sends {
         let text = protocol.describe_message(message);

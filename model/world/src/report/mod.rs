@@ -3,6 +3,7 @@
 pub(crate) mod counterexample;
 pub(crate) mod explorer;
 pub(crate) mod replay;
+mod sequel;
 
 pub use counterexample::narrate;
 pub use replay::replay;

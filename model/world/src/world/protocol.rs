@@ -330,6 +330,15 @@ pub trait Protocol: Explored + Ord {
     fn describe_message(&self, message: &<Self::Machine as Machine>::Message) -> String {
         format!("{message:?}")
     }
+    /// Explains why a message has had no effect on a node, for diagrams.
+    fn why_ignored(
+        &self,
+        _node: &Node<Self>,
+        _from: ReplicaId,
+        _message: &<Self::Machine as Machine>::Message,
+    ) -> Option<String> {
+        None
+    }
     /// Briefly describes a request, for diagrams.
     fn describe_request(&self, request: &<Self::Machine as Machine>::Request) -> String {
         format!("{request:?}")

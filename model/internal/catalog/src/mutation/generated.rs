@@ -37,7 +37,7 @@ const JUDGES: [(&str, &[&str]); 16] = [
 ];
 
 /// Parts of the paths and of the functions' names of code that serves only checks, or only prints.
-const NOT_THE_PROTOCOL: [&str; 8] = [
+const NOT_THE_PROTOCOL: [&str; 7] = [
     "/symmetry.rs",
     "/invariant.rs",
     "::rebase",
@@ -45,7 +45,6 @@ const NOT_THE_PROTOCOL: [&str; 8] = [
     "::reset_ids",
     "MemoryStorage::",
     "::fmt",
-    "::why_ignored",
 ];
 
 /// Each text with a replacement. rustfmt puts spaces around operators, and none around the brackets of generics.

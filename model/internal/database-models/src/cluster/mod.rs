@@ -22,10 +22,11 @@ pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
 
-use ringleader_engine::spec::{Builder, Fairness, Parameters, Spec};
+use ringleader_engine::spec::{Builder, Fairness, Parameters, Spec, aside, is_narrating};
+use rustc_hash::FxBuildHasher;
 use stateright::{Model, Property};
 use std::fmt::{self, Debug, Display};
-use std::hash::Hash;
+use std::hash::{BuildHasher, Hash};
 
 /// The number of packets after which a cascade of deliveries is assumed never to end.
 const CASCADE_MAX: usize = 2_000;
@@ -55,11 +56,21 @@ pub(crate) trait Cluster: Send + Sync + Sized + 'static {
     fn receive(&self, state: &mut State<Self>, letter: Letter<Self::Packet>);
     fn properties(&self) -> Vec<Property<Bounded<Self>>>;
 
+    /// Delivers a packet. A trace says so if the packet has no effect.
+    fn deliver(&self, state: &mut State<Self>, letter: Letter<Self::Packet>) {
+        let before = is_narrating().then(|| FxBuildHasher.hash_one(&*state));
+        self.receive(state, letter);
+        if before.is_some_and(|it| it == FxBuildHasher.hash_one(&*state)) {
+            aside(|| "the packet changes nothing".to_owned());
+        }
+    }
+
     /// Delivers packets until none is in flight.
     fn settle(&self, state: &mut State<Self>) {
         for _ in 0..CASCADE_MAX {
             let Some(letter) = state.network.take() else { return };
-            self.receive(state, letter);
+            aside(|| format!("{} to {}: {:?}", letter.from, letter.to, letter.packet));
+            self.deliver(state, letter);
         }
         panic!("the nodes never stop sending: {:?}", state.network);
     }
@@ -239,7 +250,7 @@ impl<C: Cluster> Model for Bounded<C> {
             }
             Action::Deliver(letter) => {
                 state.network.take();
-                self.cluster.receive(&mut state, letter);
+                self.cluster.deliver(&mut state, letter);
             }
             Action::Lose(_) => {
                 state.deviations += 1;
@@ -251,7 +262,7 @@ impl<C: Cluster> Model for Bounded<C> {
             }
             Action::DeliverLate(letter) => {
                 state.network.forget(&letter);
-                self.cluster.receive(&mut state, letter);
+                self.cluster.deliver(&mut state, letter);
             }
         }
         // Once no deviation is left, the deliveries are deterministic, so run the whole cascade as

@@ -5,6 +5,7 @@ use ringleader_core::group::{AnnounceCommit, AtElection, Config, Durable, Group,
 use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::spec::{aside, is_narrating};
 use std::fmt::Debug;
 use std::hash::Hash;
 
@@ -59,7 +60,19 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
     /// Takes a step and syncs its writes. Returns the remaining effects, except for those that arm
     /// or disarm timers.
     pub(crate) fn step(&mut self, input: Input<Group<C>>) -> Vec<Effect<Group<C>>> {
-        self.call(|group, effects| group.step(Tick(0), input, effects))
+        #[expect(clippy::wildcard_enum_match_arm, reason = "only a message can be ignored")]
+        let told = match &input {
+            Input::Receive { from, message } if is_narrating() => {
+                let why = crate::why_ignored(&self.group, Tick(0), *from, message);
+                why.map(|why| (why, self.clone()))
+            }
+            _ => None,
+        };
+        let effects = self.call(|group, effects| group.step(Tick(0), input, effects));
+        if let Some((why, _)) = told.filter(|it| it.1 == *self && effects.is_empty()) {
+            aside(|| format!("Raft ignores it: {why}"));
+        }
+        effects
     }
 
     /// Calls any method of the group that has effects, and handles the effects as `step` does.

@@ -11,6 +11,7 @@ use super::history::History;
 use super::observed::Event;
 use super::scenario::{Change, Kind, Recovery, Scenario};
 use faults::Slow;
+use ringleader_engine::spec::aside;
 use ringleader_protocols::dynamo::{
     Action, Area, Blob, Config, Conflicts, Context, Envelope, Guarantee, Input, Key, Layout,
     Member, MemoryStorage, Message, Object, Output, Peer, Record, Request, Success, Timer,
@@ -202,6 +203,9 @@ impl World {
         if node.storage.is_dirty && node.synced.is_none() {
             node.synced = before;
         }
+        if self.is_healed && !matches!(input, Input::Timer(Timer::Refill)) {
+            aside(|| describe_input(at, input, outputs.len()));
+        }
         let may_have_written = std::mem::take(&mut node.storage.is_dirty);
         self.observe(scenario, |it| Event::Step {
             node: at,
@@ -369,7 +373,15 @@ impl World {
             node.peer.hint_bytes() == 0
                 && if is_owner { node.replica() == everything } else { node.replica().is_empty() }
         };
-        if !self.nodes.iter().all(has_converged) {
+        for (at, node) in self.nodes.iter().enumerate().filter(|it| !has_converged(it.1)) {
+            aside(|| {
+                let [held, all] = [&node.replica(), &everything]
+                    .map(|it| format!("{:?}", it.values().collect::<Vec<_>>()));
+                let hints = node.peer.hint_bytes();
+                format!(
+                    "node {at} ends with {held} and {hints} bytes of hints; the owners {owners:?} should hold {all}"
+                )
+            });
             self.violated.insert("KV-3");
         }
     }
@@ -674,6 +686,14 @@ impl Model for Scenario {
             Step::Heal => "the faults end".to_owned(),
         }
     }
+}
+
+/// Describes a step that a node takes while the cluster recovers, with the number of its messages and answers.
+fn describe_input(at: u8, input: &Input, outputs: usize) -> String {
+    if let Input::Receive(from, it) = input {
+        return format!("{} to {at}: {}", from.0, describe(&it.message));
+    }
+    format!("node {at}: {input:?}{}", if outputs == 0 { "; it sends nothing" } else { "" })
 }
 
 fn describe(message: &Message) -> String {

@@ -697,6 +697,10 @@ impl Protocol for GroupProtocol {
         }
     }
 
+    fn why_ignored(&self, at: &Node<Self>, from: ReplicaId, it: &Message<Value>) -> Option<String> {
+        ringleader_database_models::why_ignored(&at.machine, at.now(), from, it)
+    }
+
     fn describe_node(&self, node: &Node<Self>) -> String {
         describe_node(node)
     }
