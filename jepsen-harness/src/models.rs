@@ -42,7 +42,7 @@ impl CheckedModel {
     #[must_use]
     pub(crate) fn row(&self) -> Row {
         let verdict = match self.verdict.as_str() {
-            "holds" | "refuted" => Verdict::Holds,
+            "holds" | "sampled" | "refuted" => Verdict::Holds,
             "violated" => Verdict::Violated,
             _ => Verdict::Void,
         };
@@ -53,7 +53,9 @@ impl CheckedModel {
             self.seconds,
             self.bounds
         );
-        if let Some(property) = &self.property {
+        if self.verdict == "sampled" {
+            detail = format!("a sample only, {:.1} s; {}", self.seconds, self.bounds);
+        } else if let Some(property) = &self.property {
             detail = if self.verdict == "refuted" {
                 format!("{EXPECTED} to {property}; {detail}")
             } else {

@@ -49,7 +49,7 @@ pub mod generate;
 pub mod search;
 pub mod spec;
 
-pub use check::Adjustable;
+pub use check::{Adjustable, Family};
 pub use spec::{Fairness, Parameters, Spec, Tier};
 pub use stateright::{self, Model, Property};
 

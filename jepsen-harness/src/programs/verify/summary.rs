@@ -99,8 +99,11 @@ fn protocols(models: &[Exploration]) -> Vec<Row> {
         let rows: Vec<Row> = of_protocol.clone().map(CheckedModel::row).collect();
         let (expected, others): (Vec<_>, Vec<_>) =
             of_protocol.partition(|it| it.verdict == "refuted");
+        let (walked, others): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|it| it.verdict == "sampled");
         let states = grouped(others.iter().map(|it| it.states).sum());
         let mut detail = vec![format!("{}, {states} states", count(others.len(), "model"))];
+        detail.extend((!walked.is_empty()).then(|| "random walks".to_owned()));
         if !expected.is_empty() {
             detail.push(count(expected.len(), "expected counterexample"));
         }

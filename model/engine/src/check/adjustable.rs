@@ -50,7 +50,7 @@ impl Adjustable {
         Self::of(Arc::new(move |parameters| Box::new(make(parameters))))
     }
 
-    fn of(remake: Remake<Box<dyn Listed>>) -> Self {
+    pub(super) fn of(remake: Remake<Box<dyn Listed>>) -> Self {
         let mut defaults = Parameters::default();
         let (model, parameters) = (remake(&mut defaults), defaults.read());
         if let Err(error) = defaults.finish() {
@@ -73,6 +73,7 @@ impl Listed for Adjustable {
         fn question() -> &'static str;
         fn subject() -> &'static str;
         fn is_served() -> bool;
+        fn is_sampled() -> bool;
         fn disclaimed() -> Vec<&'static str>;
         fn built_in() -> Vec<&'static str>;
         fn situations() -> Vec<&'static str>;

@@ -23,6 +23,10 @@ pub trait Listed {
     fn is_served(&self) -> bool {
         false
     }
+    /// Returns whether a check visits only a sample of the states. It then never says that the properties hold.
+    fn is_sampled(&self) -> bool {
+        false
+    }
     /// Returns the properties that the model evaluates but does not claim to verify, because their
     /// triggers cannot occur within its bounds.
     fn disclaimed(&self) -> Vec<&'static str> {

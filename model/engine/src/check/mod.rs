@@ -2,12 +2,16 @@
 //! which the command line runs any kind of model.
 
 mod adjustable;
+mod family;
 mod listed;
 mod report;
 mod specs;
+mod walks;
 
 pub use crate::search::limits::Resource;
 pub use crate::search::options::{Engine, Options, Reduction};
 pub use adjustable::Adjustable;
+pub(crate) use family::AND;
+pub use family::{Combination, Family, Feature};
 pub use listed::{Listed, ReplayError, Replayed};
 pub use report::{Progress, Report, Verdict, cpu_since, cpu_time};

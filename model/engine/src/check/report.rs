@@ -32,6 +32,9 @@ pub struct Report {
     pub verdict: Verdict,
     /// How often each kind of action was taken and each coverage mark was hit.
     pub coverage: Vec<(&'static str, u64)>,
+    /// Each kind of step and message that the model knows, and whether it occurred. Empty if the model does not list
+    /// them.
+    pub occurred: Vec<(&'static str, bool)>,
     /// The peak size in bytes of the visited set and the frontier together, if known.
     pub bytes_max: Option<usize>,
     /// The probability that two states had the same fingerprint, so that one was missed. `None` if
@@ -102,6 +105,7 @@ impl Report {
             cpu: None,
             verdict,
             coverage: Vec::new(),
+            occurred: Vec::new(),
             bytes_max: None,
             collision_odds: None,
             notes: Vec::new(),

@@ -1,9 +1,10 @@
 //! The models that a command line offers.
 
+use super::Further;
 use super::bounds::{Chosen, split_name};
 use super::output::program;
 use crate::Tier;
-use crate::check::Listed;
+use crate::check::{AND, Family, Listed};
 use anyhow::{Result, anyhow, ensure};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -12,6 +13,8 @@ use std::path::PathBuf;
 #[must_use]
 pub struct Catalog {
     models: Vec<(Tier, Box<dyn Listed>)>,
+    pub(super) families: Vec<Family>,
+    pub(super) further: Vec<Further>,
     pub(super) invocation: String,
     pub(super) has_server: bool,
     /// The file that pins each model's state count, relative to the root of the source tree.
@@ -29,7 +32,8 @@ impl Catalog {
     pub fn new() -> Self {
         let is_under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
         let invocation = if is_under_cargo { "cargo run --".to_owned() } else { program() };
-        Self { models: Vec::new(), invocation, has_server: false, pins: None }
+        let (models, families, further) = Default::default();
+        Self { models, families, further, invocation, has_server: false, pins: None }
     }
 
     /// Adds a model to the tier that the model declares.
@@ -44,6 +48,18 @@ impl Catalog {
         models: impl IntoIterator<Item = Box<dyn Listed>>,
     ) -> Self {
         self.models.extend(models.into_iter().map(|model| (tier, model)));
+        self
+    }
+
+    /// Lets the command line name any combination of a family's features. This adds no model to any tier.
+    pub fn with_family(mut self, family: Family) -> Self {
+        self.families.push(family);
+        self
+    }
+
+    /// Adds checks that follow the models of their protocols.
+    pub fn with_further(mut self, checks: impl IntoIterator<Item = Further>) -> Self {
+        self.further.extend(checks);
         self
     }
 
@@ -74,7 +90,16 @@ impl Catalog {
             return Chosen::new(model, choices);
         }
         let (name, own) = split_name(name)?;
-        Chosen::new(self.find(name)?, &[&own, choices].concat())
+        let model = match self.families.iter().find_map(|it| Some((it, it.parse(name)?))) {
+            Some((family, combination)) => {
+                let combination = combination.map_err(|error| anyhow!(error))?;
+                // A model of a tier lives as long as the catalog, and so must one that the user has named.
+                self.find(combination.name())
+                    .unwrap_or_else(|_| Box::leak(family.model(combination)))
+            }
+            None => self.find(name)?,
+        };
+        Chosen::new(model, &[&own, choices].concat())
     }
 
     /// Checks that at least one model belongs to `protocol`.
@@ -89,7 +114,10 @@ impl Catalog {
     fn find(&self, name: &str) -> Result<&dyn Listed> {
         let models = self.models.iter().map(|it| &*it.1);
         models.clone().find(|it| it.name() == name).ok_or_else(|| {
-            let known: Vec<_> = models.map(Listed::name).collect();
+            let plain = models.map(Listed::name).filter(|it| !it.contains(AND)).map(str::to_owned);
+            let families =
+                self.families.iter().map(|it| format!("{}{AND}FEATURE{AND}...", it.name));
+            let known: Vec<_> = plain.chain(families).collect();
             anyhow!("no model is called {name:?}; there are {}", known.join(", "))
         })
     }

@@ -2,19 +2,23 @@
 
 use super::bounds::{Bounds, Chosen};
 use super::describe::{describe, write_trace};
+use super::further::{Outcome, describe_gaps, never_occurred};
 use super::junit::junit;
 use super::list::{Tier, claimed, evaluated};
 use super::output::{Meter, counted, remark, say};
 use super::repin::repin;
-use super::verdicts::{Checked, Shown, cut_at, describe_sum, document, overall, verdict_name};
+use super::verdicts::{
+    Checked, Shown, cut_at, describe_sum, document, is_as_expected, overall, verdict_name,
+};
 use super::{Catalog, selection};
-use crate::check::{Engine, Options, Reduction, Report, Verdict};
+use crate::check::{AND, Engine, Options, Reduction, Report, Verdict};
 use crate::search::Checkpoint;
 use crate::search::fingerprint::Width;
 use crate::search::panics::message_of;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_trace::Trace;
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -26,7 +30,7 @@ use std::time::Duration;
 pub struct Check {
     /// Models to explore [default: all].
     names: Vec<String>,
-    /// Check only the models of this protocol. `list` names each model's protocol.
+    /// Check only this protocol, with all its models and any further checks. `list` names each model's protocol.
     #[arg(long, value_name = "NAME")]
     protocol: Option<String>,
     /// Which tier of models to check.
@@ -38,6 +42,9 @@ pub struct Check {
     /// Continue after a violation, and show a shortest counterexample to every property that fails.
     #[arg(long, conflicts_with = "property")]
     all_violations: bool,
+    /// Begin with the quickest models, and stop at the first one that violates a property.
+    #[arg(long, conflicts_with = "repin")]
+    fail_fast: bool,
     /// Show a shortest path to each `sometimes` property.
     #[arg(long)]
     examples: bool,
@@ -120,27 +127,107 @@ impl Check {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
         let (protocol, choices) = (self.protocol.as_deref(), self.changes.choices());
         protocol.iter().try_for_each(|it| catalog.check_protocol(it))?;
-        let models = if self.names.is_empty() {
+        let mut models = if self.names.is_empty() {
             selection::by_tier(catalog, self.bounds, protocol, &choices)?
         } else {
             selection::by_name(catalog, &self.names, protocol, &choices)?
         };
         self.check_options(&models)?;
-        let checked = if self.json && self.names.is_empty() {
+        if self.fail_fast {
+            models.sort_by_key(Chosen::pinned);
+        }
+        let checked = if self.json && self.names.is_empty() && !self.fail_fast {
             self.check_by_protocol(catalog, &models)?
         } else {
-            models.iter().map(|it| self.check(catalog, it)).collect::<Result<_>>()?
+            self.check_in_order(catalog, &models)?
         };
+        let is_refuted = checked.iter().any(|it| verdict_name(it) == "violated");
+        let (further, mut not_run) = self.check_further(catalog, is_refuted)?;
+        if checked.len() < models.len() {
+            not_run.push(counted(models.len() - checked.len(), "model"));
+        }
+        not_run.extend(self.other_tiers(catalog));
+        let verdicts = checked.iter().map(verdict_name);
+        let (verdict, code) = overall(verdicts.chain(further.iter().map(|it| it.1.parts().0)));
         if self.json {
-            say(&format!("{:#}\n", document(&checked, self.bounds)))?;
-        } else if checked.len() > 1 {
-            say(&describe_sum(&checked))?;
+            let mut document = document(&checked, self.bounds, verdict);
+            document["further"] = further.iter().map(|(name, it)| it.value(name)).collect();
+            document["never_occurred"] = json!(never_occurred(&checked));
+            document["not_run"] = json!(not_run);
+            say(&format!("{document:#}\n"))?;
+        } else {
+            if models.len() > 1 {
+                say(&describe_sum(&checked, verdict))?;
+            }
+            // A search that stops early has not tried every step.
+            let is_whole = checked.iter().all(is_as_expected)
+                && checked.iter().any(|it| it.must_fail.is_none());
+            say(&describe_gaps(if is_whole { &checked } else { &[] }, &not_run))?;
         }
         if let Some(path) = &self.junit {
-            std::fs::write(path, junit(&checked)?)
+            std::fs::write(path, junit(&checked, &further)?)
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
-        Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
+        Ok(ExitCode::from(code))
+    }
+
+    fn check_in_order<'c>(
+        &self,
+        catalog: &Catalog,
+        models: &'c [Chosen<'c>],
+    ) -> Result<Vec<Checked<'c>>> {
+        let mut checked = Vec::new();
+        for model in models {
+            checked.push(self.check(catalog, model)?);
+            if self.fail_fast && checked.last().map(verdict_name) == Some("violated") {
+                break;
+            }
+        }
+        Ok(checked)
+    }
+
+    /// Runs the further checks of the chosen protocol. Returns their outcomes, and what was left out.
+    fn check_further<'c>(
+        &self,
+        catalog: &'c Catalog,
+        mut is_refuted: bool,
+    ) -> Result<(Vec<(&'c str, Outcome)>, Vec<String>)> {
+        let (mut outcomes, mut not_run) = (Vec::new(), Vec::new());
+        let is_whole = self.names.is_empty() && self.changes.choices().is_empty();
+        match self.protocol.as_deref().filter(|_| is_whole && self.property.is_none()) {
+            Some(protocol) => {
+                for check in catalog.further.iter().filter(|it| it.protocols.contains(&protocol)) {
+                    if self.fail_fast && is_refuted {
+                        not_run.push(check.name.clone());
+                        continue;
+                    }
+                    let outcome = (check.run)(self.options().threads);
+                    if !self.json {
+                        say(&outcome.describe(&check.name))?;
+                    }
+                    is_refuted |= matches!(outcome, Outcome::Violated(_));
+                    outcomes.push((check.name.as_str(), outcome));
+                }
+            }
+            None if self.names.is_empty() && !catalog.further.is_empty() => {
+                not_run
+                    .push("the further checks, which `--protocol NAME` alone includes".to_owned());
+            }
+            None => {}
+        }
+        Ok((outcomes, not_run))
+    }
+
+    /// Describes the models that a check of one tier leaves to the others.
+    fn other_tiers(&self, catalog: &Catalog) -> impl Iterator<Item = String> {
+        let is_other = |tier: &&Tier| self.names.is_empty() && **tier != self.bounds;
+        Tier::value_variants().iter().filter(is_other).filter_map(|tier| {
+            let mut models = tier.models(catalog);
+            models
+                .retain(|it| self.protocol.as_deref().is_none_or(|wanted| wanted == it.subject()));
+            let count = counted(models.len(), "model");
+            (!models.is_empty()).then(|| format!("{count} of `--bounds {}`", tier.name()))
+        })
     }
 
     /// Rejects options that conflict with each other or do not apply to the models.
@@ -222,7 +309,10 @@ impl Check {
         }
         let mut trace = None;
         if let Verdict::Violated { trace: steps, .. } = &mut report.verdict {
-            steps.model.clone_from(&model.title);
+            // A walk's trace names the combination of features in which it was found.
+            if !model.is_sampled() {
+                steps.model.clone_from(&model.title);
+            }
             trace = write_trace(self.traces.as_deref(), &model.title, steps);
         }
         // The pinned count applies only to a complete search for all properties, with symmetry and
@@ -254,7 +344,7 @@ impl Check {
         };
         // Only the first search uses the checkpoint.
         options.checkpoint = None;
-        if self.all_violations {
+        if self.all_violations && !model.is_sampled() {
             self.find_further_violations(&mut checked, options.clone())?;
         }
         self.find_examples(catalog, &mut checked, options)?;
@@ -269,7 +359,12 @@ impl Check {
                 .push(format!("pinned in {}; the next build has the new count", file.display()));
         }
         if !self.json {
-            say(&describe(catalog, &checked, self.coverage))?;
+            let text = describe(catalog, &checked, self.coverage);
+            // A tier has many generated models, so each gets one line unless something is wrong.
+            let is_brief = self.names.is_empty() && model.name().contains(AND) && !self.coverage;
+            let line =
+                text.split_inclusive('\n').next().filter(|_| is_brief && is_as_expected(&checked));
+            say(line.unwrap_or(&text))?;
         }
         Ok(checked)
     }

@@ -151,6 +151,9 @@ fn reasons(catalog: &Catalog, checked: &Checked<'_>) -> Vec<String> {
         Verdict::Holds if checked.must_fail.is_some() => {
             vec!["the expected counterexample was not found".to_owned()]
         }
+        Verdict::Holds if model.is_sampled() => {
+            vec!["no violation; this says nothing about the states that no walk visited".to_owned()]
+        }
         Verdict::Holds if !checked.expected_count => vec![format!(
             "every property holds, but the pin is {}; if you meant to change the protocol or the model, add --repin",
             counted(model.pinned(), "state")

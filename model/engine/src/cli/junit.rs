@@ -1,14 +1,33 @@
 //! The verdicts of `check` as a JUnit report, with a test case for each model.
 
+use super::Outcome;
 use super::output::{counted, grouped};
 use super::verdicts::{Checked, is_as_expected, verdict_name};
 use crate::check::Verdict;
 use quick_junit::{NonSuccessKind, Report, SerializeError, TestCase, TestCaseStatus, TestSuite};
 
-pub(super) fn junit(checked: &[Checked]) -> Result<String, SerializeError> {
+pub(super) fn junit(
+    checked: &[Checked],
+    further: &[(&str, Outcome)],
+) -> Result<String, SerializeError> {
     let (mut report, mut suite) = (Report::new("model"), TestSuite::new("model"));
     suite.add_test_cases(checked.iter().map(test_case));
+    suite.add_test_cases(further.iter().map(further_case));
     report.add_test_suite(suite).to_string()
+}
+
+fn further_case((name, outcome): &(&str, Outcome)) -> TestCase {
+    let (verdict, text) = outcome.parts();
+    let mut status = match outcome {
+        Outcome::Holds(_) => TestCaseStatus::success(),
+        Outcome::Violated(_) | Outcome::Undecided(_) => {
+            TestCaseStatus::non_success(NonSuccessKind::Failure)
+        }
+    };
+    status.set_message(format!("{verdict}: {text}"));
+    let mut case = TestCase::new(*name, status);
+    case.set_classname("model");
+    case
 }
 
 fn test_case(checked: &Checked) -> TestCase {

@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::bounds::describe_parameters;
 use super::output::{counted, say};
-use crate::check::Listed;
+use crate::check::{AND, Family, Listed};
 use crate::spec::Parameter;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
@@ -61,10 +61,23 @@ impl List {
         if self.json {
             let values =
                 tiers.flat_map(|(tier, models)| models.into_iter().map(move |it| value(it, tier)));
-            say(&format!("{:#}\n", json!({ "version": 1, "models": values.collect::<Vec<_>>() })))?;
+            let models: Vec<_> = values.collect();
+            let family = |it: &Family| {
+                let features: Vec<_> = it.features.iter().map(|it| it.0).collect();
+                json!({ "name": it.name, "features": features })
+            };
+            let families: Vec<_> = catalog.families.iter().map(family).collect();
+            say(&format!(
+                "{:#}\n",
+                json!({ "version": 1, "models": models, "families": families })
+            ))?;
         } else {
             for (tier, models) in tiers.filter(|it| !it.1.is_empty()) {
                 say(&format!("--bounds {}\n\n{}\n", tier.name(), describe(catalog, &models)))?;
+            }
+            for family in &catalog.families {
+                let (name, features) = (format!("{}{AND}...", family.name), family.list_features());
+                say(&format!("{name:<20} any combination of: {features}\n"))?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -96,6 +109,7 @@ fn describe(catalog: &Catalog, models: &[&dyn Listed]) -> String {
     for &entry in models {
         let states = match (entry.expected(), entry.pinned()) {
             (Some(property), _) => format!("expected counterexample to {property}"),
+            (None, _) if entry.is_sampled() => "a sample of the states".to_owned(),
             (None, 0) => "states not counted".to_owned(),
             (None, pinned) => counted(pinned, "state"),
         };

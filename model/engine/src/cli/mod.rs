@@ -8,6 +8,7 @@ mod catalog;
 mod check;
 mod describe;
 mod explore;
+mod further;
 mod junit;
 mod list;
 pub mod output;
@@ -18,6 +19,7 @@ mod selection;
 mod verdicts;
 
 pub use catalog::Catalog;
+pub use further::{Further, Outcome};
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;

@@ -83,7 +83,7 @@ pub(super) fn cpu_seconds(report: &Report) -> Option<f64> {
 }
 
 /// Formats the final summary, with the totals for all models.
-pub(super) fn describe_sum(checked: &[Checked]) -> String {
+pub(super) fn describe_sum(checked: &[Checked], verdict: &str) -> String {
     let states = checked.iter().map(|it| it.report.states).sum();
     let steps = checked.iter().map(|it| it.report.transitions).sum();
     let wall: f64 = checked.iter().map(|it| it.report.elapsed.as_secs_f64()).sum();
@@ -91,7 +91,7 @@ pub(super) fn describe_sum(checked: &[Checked]) -> String {
     let name = format!("{} models", checked.len());
     let (states, steps) = (grouped(states), grouped(steps));
     let cpu = cpu.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"));
-    let verdict = match overall(checked.iter().map(verdict_name)).0 {
+    let verdict = match verdict {
         "holds" => "as expected",
         "error" | "violated" => "FAILED",
         other => other,
@@ -146,6 +146,7 @@ pub(super) fn verdict_name(checked: &Checked) -> &'static str {
         Verdict::Violated { property: NO_PROPERTY_PANIC, .. } => "error",
         Verdict::Violated { .. } if checked.mistake().is_some() => "error",
         Verdict::Holds if must_fail.is_some() => "survived",
+        Verdict::Holds if checked.model.is_sampled() => "sampled",
         Verdict::Holds if checked.expected_count => "holds",
         Verdict::Holds => "changed",
         Verdict::Violated { .. } => "violated",
@@ -166,9 +167,9 @@ pub(super) fn verdict_label(checked: &Checked) -> &'static str {
     }
 }
 
-/// Returns whether the model's properties hold, or its expected violation was found.
+/// Returns whether the model's properties hold, its walks found nothing, or its expected violation was found.
 pub(super) fn is_as_expected(checked: &Checked) -> bool {
-    ["holds", "refuted"].contains(&verdict_name(checked))
+    ["holds", "sampled", "refuted"].contains(&verdict_name(checked))
 }
 
 /// Returns the combined verdict for several models, and its exit code. A panic takes precedence,
@@ -195,9 +196,8 @@ pub(super) fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'st
     }
 }
 
-pub(super) fn document(checked: &[Checked], bounds: Tier) -> Value {
+pub(super) fn document(checked: &[Checked], bounds: Tier, verdict: &str) -> Value {
     let models: Vec<Value> = checked.iter().map(model_value).collect();
-    let (verdict, _) = overall(checked.iter().map(verdict_name));
     json!({ "version": 1, "bounds": bounds.name(), "models": models, "verdict": verdict })
 }
 

@@ -7,6 +7,12 @@ use std::sync::{Mutex, PoisonError};
 /// The name under which coverage counts the steps to states outside the model's boundary.
 pub(crate) const LEFT_BOUNDARY: &str = "steps that left `within_boundary`";
 
+/// Returns the first word of a value's `Debug` form, which for an enum is the name of its variant.
+#[must_use]
+pub fn kind_of(value: &dyn Debug) -> &'static str {
+    Kind::of(value).name()
+}
+
 /// The first word of an action's `Debug` form, which for an enum is the variant. It is padded with zeros.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(super) struct Kind(pub(super) [u8; 32]);

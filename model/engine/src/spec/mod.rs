@@ -58,6 +58,7 @@ pub use asides::{aside, is_narrating};
 pub use builder::Builder;
 pub use checks::{DEADLOCK, NO_PROPERTY, repeated_property, unknown_property};
 pub(crate) use coverage::LEFT_BOUNDARY;
+pub use coverage::kind_of;
 pub use erased::{Action, Erased, State};
 pub use fairness::Fairness;
 pub(crate) use parameters::Remake;
