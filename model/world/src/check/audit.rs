@@ -7,10 +7,9 @@
 //! * **Symmetry.** A state with renamed nodes must satisfy the same properties, and have the same
 //!   successors under that renaming.
 //! * **Equality.** Nodes and messages that are equal must have the same `Debug` output.
-//! * **Forgetting.** A message that the world drops as obsolete must have no effect: see
-//!   [`forgetting`].
+//!
+//! The assumptions that a check can do without are tested in [`super::kept`].
 
-use super::forgetting;
 use crate::report::replay::Run;
 use crate::world::clock::Clocks;
 use crate::world::node::{Call, Node, rebase_effect};
@@ -77,8 +76,7 @@ pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option
     // plain copies are at a different time.
     let stale_walks_max =
         if world.protocol().clocks() == Clocks::Off { STALE_WALKS_MAX } else { WALKS };
-    let walks = repeat(stale_walks_max, &mut |taken| walk(world, equality, taken, &mut random));
-    walks.and_then(|()| forgetting::test(world, &mut random)).err()
+    repeat(stale_walks_max, &mut |taken| walk(world, equality, taken, &mut random)).err()
 }
 
 /// The steps that the walks have taken.
@@ -86,10 +84,10 @@ pub(super) type Taken = FxHashSet<(State, Action)>;
 
 /// Takes up to `WALKS` walks. Stops early once `stale_walks_max` consecutive walks have taken no
 /// new step, as happens in a small world.
-pub(super) fn repeat(
+pub(super) fn repeat<E>(
     stale_walks_max: usize,
-    walk: &mut dyn FnMut(&mut Taken) -> Result<(), String>,
-) -> Result<(), String> {
+    walk: &mut dyn FnMut(&mut Taken) -> Result<(), E>,
+) -> Result<(), E> {
     let (mut taken, mut stale) = (Taken::default(), 0);
     for _ in 0..WALKS {
         let known = taken.len();

@@ -1,7 +1,7 @@
 //! Replays a counterexample without the reductions of its world, so that a wrong reduction cannot invent a violation.
 
 use super::audit;
-use crate::report::counterexample::tell;
+use crate::report::counterexample::{explain, tell};
 use crate::report::replay::{Matching, Run, follow, violated};
 use crate::world::protocol::Protocol;
 use crate::world::{Bounds, State, World};
@@ -60,6 +60,8 @@ pub(crate) fn counterexample<P: Protocol>(
         }
     }
     audit::rebase_along(&named, &run).map_err(Doubt::Other)?;
-    let steps = run.steps.iter().map(|(state, action)| tell(&named, state, action)).collect();
+    let mut steps: Vec<_> =
+        run.steps.iter().map(|(state, action)| tell(&named, state, action)).collect();
+    explain(&named, (&run.last, property), &mut steps);
     Ok(Trace { steps, ..trace.clone() })
 }

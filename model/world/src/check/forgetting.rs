@@ -5,9 +5,13 @@
 //! state. Such a delivery must either leave the receiver and the history unchanged, or have the
 //! same result as a few deliveries of messages that the world still has. Any replies are added to
 //! the forgotten messages.
+//!
+//! The same runs test that no code reads what [`Protocol::tidy`] has erased. Whenever it erases something, the node must
+//! offer the same events with and without that, and each event must have the same result.
 
 use super::audit::{STALE_WALKS_MAX, Taken, choose, repeat};
-use crate::report::counterexample::tell;
+use super::kept::Refusal;
+use crate::report::counterexample::{name_event, tell};
 use crate::world::clock::Clocks;
 use crate::world::node::{Node, NodeEvent, Outbox};
 use crate::world::protocol::{Concern, Protocol};
@@ -27,8 +31,9 @@ const DETOUR_MAX: usize = 3;
 /// A duration longer than any timeout in a model.
 const LONG_AFTER: Tick = Tick(1 << 20);
 
-/// Returns an error if the random runs find a forgotten message that still has an effect.
-pub(super) fn test<P: Protocol>(world: &World<P>, random: &mut Random) -> Result<(), String> {
+/// Returns an error if the random runs find that something which the world has forgotten still has an effect.
+pub(super) fn test<P: Protocol>(world: &World<P>) -> Result<(), Refusal<P>> {
+    let random = &mut Random::new(1);
     if !world.bounds().collect {
         return Ok(());
     }
@@ -48,7 +53,7 @@ struct Walk<'w, P: Protocol> {
 }
 
 impl<P: Protocol> Walk<'_, P> {
-    fn take(mut self, taken: &mut Taken, random: &mut Random) -> Result<(), String> {
+    fn take(mut self, taken: &mut Taken, random: &mut Random) -> Result<(), Refusal<P>> {
         let (world, mut tried) = (self.world, 0);
         for id in 0..world.protocol().nodes() {
             let mut out = Outbox::default();
@@ -62,7 +67,9 @@ impl<P: Protocol> Walk<'_, P> {
                 self.deliver(&self.forgotten[at].clone())?;
             }
             let Some((action, next)) = choose(world, &self.state, random) else { break };
-            taken.insert((self.state.clone(), action.clone()));
+            if taken.insert((self.state.clone(), action.clone())) && world.tidies() {
+                self.test_tidy(&action, &next)?;
+            }
             let mut known = self.sent_by(&action);
             // With prompt clocks, a delivery removes its message.
             known.extend(
@@ -115,14 +122,13 @@ impl<P: Protocol> Walk<'_, P> {
         };
         let (seen, protocol) = (world.snapshot(state), world.protocol());
         let receiver = (seen.nodes[usize::from(to.0)], seen.views[usize::from(to.0)]);
-        protocol.concerns(from, &message, receiver, world.crashes_left(state) > 0)
-            == Concern::Teaches
+        world.concern((from, &message), receiver, world.crashes_left(state) > 0) == Concern::Teaches
             && protocol.gist(&message, receiver).is_none()
     }
 
     /// Checks that delivering a forgotten message has no new effect. Does not advance the current
     /// state.
-    fn deliver(&mut self, delivery: &Action) -> Result<(), String> {
+    fn deliver(&mut self, delivery: &Action) -> Result<(), Refusal<P>> {
         let (Some(to), Some(next)) = (delivery.subject(), self.world.moved(&self.state, delivery))
         else {
             return Ok(());
@@ -136,12 +142,52 @@ impl<P: Protocol> Walk<'_, P> {
             return Ok(());
         }
         let step = tell(self.world, &self.state, delivery);
-        Err(format!(
-            "`concerns`, `awaits` or `gist` lets the world forget a message that still has an effect, which would hide \
-             states: {} ({})",
-            step,
-            step.notes.join("; ")
-        ))
+        let Some((_, NodeEvent::Deliver { message, .. })) =
+            self.world.node_event(&self.state, delivery)
+        else {
+            unreachable!("only messages are forgotten")
+        };
+        Err(Refusal::Message(message, format!("{step} ({})", step.notes.join("; "))))
+    }
+
+    /// Checks that the node which takes `action`, and so reaches `next`, does not miss what `tidy` erases there.
+    fn test_tidy(&self, action: &Action, next: &State) -> Result<(), Refusal<P>> {
+        let Self { world, state, .. } = self;
+        let (protocol, fsync) = (world.protocol(), world.fsync_of(state, action));
+        let Some((id, event)) = world.node_event(state, action) else { return Ok(()) };
+        let tidied = |mut node: Node<P>| {
+            protocol.tidy(&mut node);
+            node
+        };
+        let whole = world.nodes_of(state)[usize::from(id.0)].after(protocol, &event, fsync).0;
+        let tidy = tidied(whole.clone());
+        if tidy == whole {
+            return Ok(());
+        }
+        let own_events = |node: &Node<P>| -> Vec<_> {
+            let requests = protocol.requests(world.ghost_of(next), node).into_iter();
+            let timers = node.armed().filter(|&it| protocol.may_fire(&node.machine, it));
+            let chores = protocol.chores(node).into_iter().map(NodeEvent::Chore);
+            let requests = requests.map(|(id, request)| NodeEvent::Request { id, request });
+            let persist = (!node.pending.is_empty()).then_some(NodeEvent::Persist);
+            requests.chain(timers.map(NodeEvent::Fire)).chain(chores).chain(persist).collect()
+        };
+        let arrivals = world.arrivals(next).filter(|it| it.subject() == Some(id.0));
+        let arrivals: Vec<_> =
+            arrivals.filter_map(|it| Some(world.node_event(next, &it)?.1)).collect();
+        let offered = [own_events(&whole), own_events(&tidy)];
+        let result = |node: &Node<P>, event| {
+            let (after, out) = node.after(protocol, event, fsync);
+            (tidied(after), out.sends, out.events)
+        };
+        let mut events = offered.iter().flatten().chain(&arrivals);
+        let differing = events.find(|&it| {
+            offered[0].contains(it) != offered[1].contains(it)
+                || result(&whole, it) != result(&tidy, it)
+        });
+        differing.map_or(Ok(()), |it| {
+            Err(Refusal::Tidy(name_event(protocol, &[(id, it.clone())]).to_string()))
+        })
     }
 
     /// Returns the parts of a state that are compared: the history, and node `id` without the

@@ -96,6 +96,7 @@ fn by_own_engine<P: Protocol>(
         transitions: whole(outcome.transitions),
         depth: outcome.depth,
         elapsed: outcome.elapsed,
+        occurred: world.occurred(&coverage),
         coverage,
         bytes_max: Some(outcome.bytes_max),
         collision_odds: Some(collision_odds(outcome.states, options.width)),
@@ -195,6 +196,7 @@ fn by_stateright<P: Protocol>(
         transitions: checker.state_count() - world.init_states().len(),
         depth: checker.max_depth(),
         elapsed: started.elapsed(),
+        occurred: world.occurred(&coverage),
         coverage,
         collision_odds: Some(collision_odds(states as u64, Width::Narrow)),
         ..Report::empty(verdict)

@@ -4,6 +4,7 @@ use super::sequel::{ignoring, sequel};
 use crate::world::node::{Node, NodeEvent};
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
+use ringleader_core::ids::ReplicaId;
 use ringleader_engine::changes;
 use ringleader_engine::search::panics::caught;
 use ringleader_trace::{Step, Trace, VERSION};
@@ -71,6 +72,18 @@ pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
         .map(node)
         .chain(world.network_of(&state).map(message))
         .collect()
+}
+
+/// Adds to the last of the steps, which lead to `last`, the protocol's own account of how `property` is violated there.
+pub(crate) fn explain<P: Protocol>(
+    world: &World<P>,
+    (last, property): (&State, &str),
+    steps: &mut [Step],
+) {
+    let lines = caught(|| world.protocol().explain(property, &world.snapshot(last)));
+    if let Some(step) = steps.last_mut() {
+        step.notes.extend(lines.unwrap_or_default());
+    }
 }
 
 /// Describes an action and its effects as a trace step.
@@ -142,25 +155,30 @@ fn changed_parts<P: Protocol>(
 /// Returns an action as a trace step without notes. The actions of one state all have different
 /// names.
 pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
-    let protocol = world.protocol();
-    let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
-    if let Action::Pass(_) = action {
-        let advance =
-            |(_, it)| if let NodeEvent::Pass(time) = it { Some(time.0.to_string()) } else { None };
-        let advances: Vec<String> =
-            world.node_events(state, action).into_iter().filter_map(advance).collect();
-        return step(0, None, format!("clocks + {}", advances.join(", ")));
+    let mut step = name_event(world.protocol(), &world.node_events(state, action));
+    if matches!(action, Action::Hear { .. }) {
+        step.what.insert_str(0, "hears: ");
     }
-    let Some((id, node_event)) = world.node_event(state, action) else {
+    step
+}
+
+/// Returns the events of one action as a trace step without notes.
+pub(crate) fn name_event<P: Protocol>(protocol: &P, events: &[(ReplicaId, NodeEvent<P>)]) -> Step {
+    let step = |node: u8, from: Option<u8>, what: String| Step { node, from, what, notes: vec![] };
+    let Some((id, node_event)) = events.first().cloned() else {
         return step(0, None, "every message is lost".to_owned());
     };
     match node_event {
         NodeEvent::Deliver { from, message } => {
-            let heard = if matches!(action, Action::Hear { .. }) { "hears: " } else { "" };
-            let what = format!("{heard}{}", protocol.describe_message(&message));
-            step(id.0, Some(from.0), what)
+            step(id.0, Some(from.0), protocol.describe_message(&message))
         }
-        NodeEvent::Pass(_) => unreachable!("time passes for all nodes at once"),
+        NodeEvent::Pass(_) => {
+            let advance = |(_, it): &(_, NodeEvent<P>)| {
+                if let NodeEvent::Pass(time) = it { Some(time.0.to_string()) } else { None }
+            };
+            let advances: Vec<String> = events.iter().filter_map(advance).collect();
+            step(0, None, format!("clocks + {}", advances.join(", ")))
+        }
         NodeEvent::Pause => {
             step(id.0, None, "is paused: what happens next happens late".to_owned())
         }

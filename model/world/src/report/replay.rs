@@ -1,6 +1,6 @@
 //! Replays a trace by matching the names of its steps.
 
-use super::counterexample::{name, tell};
+use super::counterexample::{explain, name, tell};
 use crate::world::protocol::{Kind, Protocol};
 use crate::world::{Action, State, World};
 use ringleader_engine::check::{ReplayError, Replayed};
@@ -136,5 +136,7 @@ pub fn replay<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Replayed, 
         unreachable!("there is a way to take the steps, or an error")
     };
     let steps = run.steps.iter().map(|(state, action)| tell(world, state, action));
-    Ok(replayed(steps.chain(last).collect(), violated))
+    let mut steps: Vec<_> = steps.chain(last).collect();
+    explain(world, (&run.last, &trace.property), &mut steps);
+    Ok(replayed(steps, violated))
 }

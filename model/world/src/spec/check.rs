@@ -148,11 +148,27 @@ impl<P: Bounded> WorldSpec<P> {
         options: &Options<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Report {
+        if let Some(why) = self.refusal(options.property).filter(|_| !options.is_example) {
+            return Report::empty(Verdict::Undecided { why });
+        }
+        // If the audit's runs hit a panic, so does the search, which can show the way there.
+        let more = caught(|| self.kept.more(&self.world_with(false)));
+        match more.unwrap_or(Ok(None)) {
+            Ok(None) => self.search(options, progress),
+            Err(why) => Report::empty(Verdict::Undecided { why }),
+            Ok(Some((kept, note))) => {
+                let protocol =
+                    if kept.is_untidy { self.protocol.untidy() } else { self.protocol.clone() };
+                let mut report = Self { protocol, kept, ..self.clone() }.decide(options, progress);
+                report.notes.insert(0, note);
+                report
+            }
+        }
+    }
+
+    fn search(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
         if options.is_example {
             return self.check_states(options, &|| self.world_for(options), progress);
-        }
-        if let Some(why) = self.refusal(options.property) {
-            return Report::empty(Verdict::Undecided { why });
         }
         let mut report = match &self.goal {
             Some(goal) if options.ignored.contains(&goal.name) => {
@@ -310,6 +326,7 @@ impl<P: Bounded> WorldSpec<P> {
             cpu: report.cpu.map(|it| it + before.cpu.unwrap_or_default()),
             verdict,
             coverage: [before.coverage, report.coverage].concat(),
+            occurred: before.occurred,
             bytes_max: before.bytes_max.max(report.bytes_max),
             collision_odds: report
                 .collision_odds

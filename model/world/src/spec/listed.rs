@@ -1,19 +1,20 @@
 //! Implements the command line's interface for a [`WorldSpec`].
 
 use super::WorldSpec;
+use crate::check::swarm::Walker;
 use crate::check::{panics, safety};
 use crate::report::counterexample::describe_start;
 use crate::report::explorer::Explorer;
 use crate::report::replay::replay;
 use crate::world::node::Fsync;
 use crate::world::protocol::{Bounded, Kind};
-use crate::world::{ACTION_KINDS, NO_HALT};
+use crate::world::{ACTION_KINDS, NO_HALT, PROPERTIES_MAX, World};
 use ringleader_engine::check::{Listed, Options, Progress, ReplayError, Replayed, Report};
 use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use ringleader_engine::search::{RandomWalk, WalkReport};
 use ringleader_engine::spec::Parameter;
 use ringleader_engine::{Parameters, Tier};
-use ringleader_trace::Trace;
+use ringleader_trace::{Trace, VERSION};
 use stateright::Model;
 use std::net::SocketAddr;
 use std::panic::Location;
@@ -30,6 +31,19 @@ impl<P: Bounded> WorldSpec<P> {
                 parameters.get("stops", self.stops, 0..=self.protocol.nodes().max(self.stops));
         }
         spec
+    }
+
+    /// Creates a world that evaluates a trace's property, and as many other invariants as fit.
+    fn world_for_replay(&self, trace: &Trace, collect: bool) -> World<P> {
+        let mut spec = self.clone();
+        spec.bounds.collect = collect;
+        let (mut world, mut properties) = (spec.world_with(false), self.of_states());
+        if properties.len() > PROPERTIES_MAX {
+            properties.sort_by_key(|it| (it.name != trace.property, it.kind != Kind::Always));
+            properties.truncate(PROPERTIES_MAX);
+            world.set_properties(properties);
+        }
+        world
     }
 }
 
@@ -148,6 +162,21 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         how: RandomWalk,
         progress: &mut dyn FnMut(u64),
     ) -> (WalkReport, Option<(&'static str, Trace)>) {
+        if let Some(swarm) = &self.swarm {
+            let (protocol, bounds, properties) = (&self.protocol, self.bounds, self.of_states());
+            let (report, violated) =
+                Walker { protocol, bounds, swarm, properties }.roam(how, progress);
+            let told = |(property, steps): (&'static str, _)| {
+                let (model, nodes) = (self.name.to_owned(), self.nodes());
+                let trace =
+                    Trace { version: VERSION, model, nodes, property: property.to_owned(), steps };
+                (
+                    property,
+                    self.replay(&trace).expect("a swarm takes only steps of its world").trace,
+                )
+            };
+            return (report, violated.map(told));
+        }
         let walks = || safety::random_walk(self.name, &self.world(), how, progress);
         let (of_states, violated) =
             panics::explained_walks(self.name, &|| self.world(), how, walks);
@@ -162,7 +191,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         if self.is_of_runs(&trace.property) {
             return of_runs();
         }
-        let of_states = replay(&self.world_with(false), trace);
+        // The search may have kept more than the protocol's reductions do.
+        let of_states = replay(&self.world_for_replay(trace, self.bounds.collect), trace)
+            .or_else(|error| replay(&self.world_for_replay(trace, false), trace).or(Err(error)));
         // A panic may have been found by either search, so try both replays.
         let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
         if [NO_PANIC, NO_PROPERTY_PANIC].contains(&trace.property.as_str())

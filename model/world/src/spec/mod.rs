@@ -5,7 +5,9 @@ mod listed;
 mod reduced;
 
 use crate::check::audit::Equality;
+use crate::check::kept::Kept;
 use crate::check::liveness::Goal;
+use crate::check::swarm::Swarm;
 use crate::runs::{Assumptions, Request, Runs};
 use crate::world::protocol::{Bounded, Kind, Predicate, Property, Snapshot};
 use crate::world::{Bounds, World};
@@ -43,6 +45,8 @@ pub struct WorldSpec<P: Bounded> {
     stops: u8,
     reductions: Vec<Reduction>,
     equality: Equality,
+    kept: Kept<P>,
+    swarm: Option<Swarm<P>>,
     unreachable: Vec<&'static str>,
     expected: Option<&'static str>,
     pinned: usize,
@@ -89,6 +93,8 @@ impl<P: Bounded> WorldSpec<P> {
             stops: 0,
             reductions: Vec::new(),
             equality: Equality::Tested,
+            kept: Kept::default(),
+            swarm: None,
             unreachable: Vec::new(),
             expected: None,
             pinned: 0,
@@ -110,6 +116,7 @@ impl<P: Bounded> WorldSpec<P> {
     fn world_with(&self, symmetry: bool) -> World<P> {
         let mut world = World::new(self.protocol.clone(), Bounds { symmetry, ..self.bounds });
         world.allow_stops(self.stops);
+        world.keep(self.kept.clone());
         world.set_properties(self.of_states());
         world.watch_halts();
         world
@@ -159,6 +166,21 @@ impl<P: Bounded> WorldSpec<P> {
     /// report lists this assumption.
     pub fn trust_hash(self) -> Self {
         Self { equality: Equality::Assumed, ..self }
+    }
+
+    /// Makes the model's random walks long runs of a [`Swarm`]. They check the invariants only.
+    ///
+    /// # Panics
+    ///
+    /// If the world forgets messages, or has symmetry, implicit messages or prompt clocks.
+    pub fn swarm(self, swarm: Swarm<P>) -> Self {
+        let is_reduced = self.bounds.collect || self.bounds.symmetry || self.protocol.has_hearsay();
+        assert!(
+            !is_reduced && !self.protocol.clocks().is_prompt(),
+            "{}: a swarm needs a plain world",
+            self.name
+        );
+        Self { swarm: Some(swarm), ..self }
     }
 
     /// Sets the tier. The default is [`Tier::Quick`].

@@ -35,12 +35,13 @@ mod verdict;
 
 pub use action::{ACTION_KINDS, Action};
 
+use crate::check::kept::Kept;
 use crate::world::clock::Clocks;
 use crate::world::memo::intern::{AppendOnly, Interner};
 use crate::world::node::{Fsync, Node};
-use crate::world::protocol::{Kind, Protocol, Snapshot, always};
+use crate::world::protocol::{Concern, Kind, Protocol, Snapshot, always};
 use crate::world::reduce::permutation::Permutations;
-use dashmap::DashMap;
+use dashmap::{DashMap, DashSet};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
@@ -189,6 +190,8 @@ pub struct World<P: Protocol> {
     /// Whether a step in which a node panics is treated as having no effect, so that a search can
     /// continue past it.
     skips_panics: bool,
+    /// What the world keeps although the protocol would forget it.
+    kept: Kept<P>,
     /// The value of [`Protocol::forgets_waiting`], or false if the world forgets nothing.
     forgets_waiting: bool,
     /// The value of [`Protocol::keeps_promises`], or false if the world forgets nothing.
@@ -220,6 +223,8 @@ pub struct World<P: Protocol> {
     names: Vec<(&'static str, Kind)>,
     taken: [AtomicU64; ACTION_KINDS.len()],
     marked: [AtomicU64; 32],
+    /// The kinds of messages, requests and timers that some node has received.
+    received: DashSet<&'static str, FxBuildHasher>,
 }
 
 impl<P: Protocol> World<P> {
@@ -249,6 +254,8 @@ impl<P: Protocol> World<P> {
             bounds,
             stops: 0,
             skips_panics: false,
+            kept: Kept::default(),
+            received: DashSet::default(),
             nodes: Interner::new(),
             messages: Interner::new(),
             bundles,
@@ -318,6 +325,7 @@ impl<P: Protocol> World<P> {
     pub(crate) fn with_bounds(&self, bounds: Bounds) -> Self {
         let mut world = Self::new(self.protocol.clone(), bounds);
         (world.stops, world.skips_panics) = (self.stops, self.skips_panics);
+        world.keep(self.kept.clone());
         world.set_properties(self.properties.clone());
         world
     }
@@ -342,6 +350,36 @@ impl<P: Protocol> World<P> {
     /// Allows up to `stops` nodes to stop permanently. Must be called before any state is created.
     pub(crate) fn allow_stops(&mut self, stops: u8) {
         self.stops = stops;
+    }
+
+    /// Overrules some of the protocol's reductions. Must be called before any state is created.
+    pub(crate) fn keep(&mut self, kept: Kept<P>) {
+        self.kept = kept;
+    }
+
+    /// Returns whether the world calls [`Protocol::tidy`].
+    pub(crate) fn tidies(&self) -> bool {
+        self.bounds.collect && !self.kept.is_untidy
+    }
+
+    /// Returns the answer of [`Protocol::concerns`], unless the world keeps the message anyway.
+    pub(crate) fn concern(
+        &self,
+        (from, message): (ReplicaId, &Message<P>),
+        to: (&Node<P>, &P::View),
+        may_crash: bool,
+    ) -> Concern {
+        if self.kept.includes(message, || self.protocol.is_outdated(message, to, may_crash)) {
+            return Concern::Acts;
+        }
+        self.protocol.concerns(from, message, to, may_crash)
+    }
+
+    /// Returns each kind of step, mark and [input](Protocol::inputs), and whether it has occurred. `coverage` has the
+    /// counts of the first two.
+    pub(crate) fn occurred(&self, coverage: &[(&'static str, u64)]) -> Vec<(&'static str, bool)> {
+        let inputs = self.protocol.inputs().into_iter().map(|it| (it, self.received.contains(it)));
+        coverage.iter().map(|&(name, count)| (name, count > 0)).chain(inputs).collect()
     }
 
     /// Treats a step in which a node panics as having no effect. Must be called before any state is
@@ -388,7 +426,7 @@ impl<P: Protocol> World<P> {
     }
 
     fn has_room(&self) -> bool {
-        self.names.len() < HOLDS.len()
+        self.names.len() < PROPERTIES_MAX
     }
 
     /// Returns whether halts would go unnoticed, because the protocol's own properties use all 32
@@ -402,7 +440,7 @@ impl<P: Protocol> World<P> {
     /// Returns the world's properties as stateright properties, for any model whose states wrap
     /// this world's.
     pub(crate) fn properties_of<M: Model<State: Borrow<State>>>(&self) -> Vec<Property<M>> {
-        assert!(self.names.len() <= HOLDS.len(), "at most {} properties", HOLDS.len());
+        assert!(self.names.len() <= PROPERTIES_MAX, "at most {PROPERTIES_MAX} properties");
         let named = self.names.iter().enumerate();
         named
             .map(|(bit, &(name, kind))| match kind {
@@ -636,8 +674,8 @@ fn replicas(mask: u8) -> ReplicaSet {
     (0..8).filter(|bit| mask & 1 << bit != 0).map(ReplicaId).collect()
 }
 
-/// An array whose length is the maximum number of properties in a world.
-const HOLDS: [(); 32] = [(); 32];
+/// The maximum number of properties in a world.
+pub(crate) const PROPERTIES_MAX: usize = 32;
 
 /// Returns a function that tests one property bit of a state. Stateright's conditions are function
 /// pointers, so each bit needs its own function.
@@ -647,6 +685,6 @@ fn bit_test<M, S: Borrow<State>>(bit: usize) -> fn(&M, &S) -> bool {
             [$(|_: &M, state: &S| state.borrow().verdict & 1 << $n != 0),*]
         };
     }
-    let tests: [fn(&M, &S) -> bool; HOLDS.len()] = tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
+    let tests: [fn(&M, &S) -> bool; PROPERTIES_MAX] = tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
     tests[bit]
 }

@@ -90,7 +90,7 @@ impl<P: Protocol> Ends for Asked<'_, P> {
             return Concern::Acts;
         }
         let (from, to) = (ReplicaId(ends[1 - receiver].id), world.viewed(ends[receiver].node));
-        world.protocol.concerns(from, world.messages.get(message), to, may_crash)
+        world.concern((from, world.messages.get(message)), to, may_crash)
     }
 
     fn awaits(&self, sender: usize, message: u32) -> bool {

@@ -303,6 +303,18 @@ impl<P: Protocol> Node<P> {
         }
     }
 
+    /// Lets the host call a method of its machine, as part of a chore, and carries out the effects.
+    pub fn call_machine(
+        &mut self,
+        protocol: &P,
+        out: &mut Outbox<P>,
+        call: impl FnOnce(&mut M<P>, &mut Effects<M<P>>),
+    ) {
+        let mut effects = Effects::new();
+        call(&mut self.machine, &mut effects);
+        self.carry_out(protocol, &mut effects, out);
+    }
+
     /// Returns the machine as it would be after a crash and restart now.
     #[must_use]
     pub fn recovered_machine(&self, protocol: &P) -> M<P> {
@@ -539,6 +551,7 @@ impl<P: Protocol> Node<P> {
         while node.pending.len() > pending_max {
             node.persist_oldest(protocol, out);
         }
+        protocol.after_event(self, what, &mut node, out);
         node.violation = node.violation.or(out.violation);
         node.paused = false;
         node.rebase_time(out);

@@ -5,7 +5,7 @@
 //! hold. It contains no rule of the protocol itself.
 
 use crate::world::clock::Clocks;
-use crate::world::node::{Node, Outbox};
+use crate::world::node::{Node, NodeEvent, Outbox};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId};
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
@@ -122,6 +122,16 @@ pub trait Protocol: Explored + Ord {
     }
     /// Inspects a node after a step, to report events and violations of single-node invariants.
     fn after_step(&self, _before: &Self::Machine, _node: &Node<Self>, _out: &mut Outbox<Self>) {}
+    /// Inspects a whole event once all its consequences at the node are done. Unlike [`Protocol::after_step`], it knows
+    /// the event, and may keep books in the node's host.
+    fn after_event(
+        &self,
+        _before: &Node<Self>,
+        _event: &NodeEvent<Self>,
+        _node: &mut Node<Self>,
+        _out: &mut Outbox<Self>,
+    ) {
+    }
     /// Checks a message that `from` is sending. Returns the name of the invariant that the send
     /// violates, if any.
     fn on_send(
@@ -213,6 +223,16 @@ pub trait Protocol: Explored + Ord {
     ) -> Concern {
         Concern::Acts
     }
+    /// Returns whether a message is obsolete for a plainer reason than [`Protocol::concerns`] needs, such as an earlier
+    /// term. If that method proves wrong about a kind of message, the check first tries to forget only these.
+    fn is_outdated(
+        &self,
+        _message: &<Self::Machine as Machine>::Message,
+        _to: (&Node<Self>, &Self::View),
+        _may_crash: bool,
+    ) -> bool {
+        false
+    }
     /// Returns whether the sender may still need the response to its message to `to`. This matters
     /// only if the receiver classifies the message as [`Concern::Answers`] or [`Concern::Teaches`].
     fn awaits(
@@ -259,8 +279,15 @@ pub trait Protocol: Explored + Ord {
     fn forget_promises(&self, node: &Node<Self>, _upto: u64) -> Node<Self> {
         node.clone()
     }
-    /// Normalizes a node after each step, by removing state that cannot affect anything.
+    /// Normalizes a node after each step, by removing state that cannot affect anything. If random runs show that the
+    /// state does have an effect, the check goes on without this method.
     fn tidy(&self, _node: &mut Node<Self>) {}
+    /// Returns the protocol to check if [`Protocol::tidy`] is refused. Override this if [`Protocol::concerns`] relies on
+    /// the same assumption.
+    #[must_use]
+    fn untidy(&self) -> Self {
+        self.clone()
+    }
     /// Returns whether nodes have [implicit messages](Protocol::hearsay). If so, a check in which
     /// none is ever received is vacuous.
     fn has_hearsay(&self) -> bool {
@@ -322,6 +349,15 @@ pub trait Protocol: Explored + Ord {
     }
     /// Takes one of the background actions that [`Protocol::chores`] returned.
     fn do_chore(&self, _node: &mut Node<Self>, _chore: u8, _out: &mut Outbox<Self>) {}
+    /// Returns the kinds of messages, requests and timers that exist, by the first word of their `Debug` forms. A check
+    /// reports those that no node received.
+    fn inputs(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+    /// Returns lines that explain why a state violates an invariant, for the end of a trace.
+    fn explain(&self, _property: &str, _state: &Snapshot<'_, Self>) -> Vec<String> {
+        Vec::new()
+    }
     /// Briefly describes a background action, for diagrams.
     fn describe_chore(&self, chore: u8) -> String {
         format!("chore {chore}")

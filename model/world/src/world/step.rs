@@ -7,6 +7,7 @@ use crate::world::node::{Fsync, Node, NodeEvent, Outbox};
 use crate::world::protocol::Protocol;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_engine::search::panics::{WRONG_SETUP, caught};
+use ringleader_engine::spec::kind_of;
 
 /// All the inputs that determine one step of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -187,11 +188,20 @@ impl<P: Protocol> World<P> {
         let fsync = if cause.at_once { Fsync::Immediate } else { self.bounds.fsync };
         let what = self.node_event_of(cause)?;
         let (mut after, out) = self.node(cause.node).after(&self.protocol, &what, fsync);
-        if self.bounds.collect {
+        let kind = match &what {
+            NodeEvent::Deliver { message, .. } => Some(kind_of(message)),
+            NodeEvent::Request { request, .. } => Some(kind_of(request)),
+            NodeEvent::Fire(timer) => Some(kind_of(timer)),
+            _ => None,
+        };
+        if let Some(kind) = kind.filter(|it| !self.received.contains(it)) {
+            self.received.insert(kind);
+        }
+        if self.tidies() {
             self.protocol.tidy(&mut after);
-            if self.protocol.forgets_waiting() {
-                after.wait_once();
-            }
+        }
+        if self.forgets_waiting {
+            after.wait_once();
         }
         Some((after, out))
     }

@@ -107,7 +107,7 @@ fn a_false_symmetry_is_undecided() {
 }
 
 #[test]
-fn forgetting_a_message_that_still_acts_is_undecided() {
+fn a_message_that_is_forgotten_but_still_acts_is_kept() {
     let rows: [Row<'_>; 2] =
         [(0, 0, Start, &[Deed::Arm]), (0, 0, Cause::Timer, &[Send(1, 0, false)])];
     let hidden = table(&[rows[0], rows[1], (1, 0, Message(0), &[Become(9)])]);
@@ -117,14 +117,7 @@ fn forgetting_a_message_that_still_acts_is_undecided() {
         verdict(&spec(table, Bounds { collect: true, ..CALM }), None)
     };
     assert_eq!([true, false].map(|first| found(None, first)), ["GOOD in 1", "GOOD in 2"]);
-    for first in [true, false] {
-        let why = found(Some(0), first);
-        assert!(
-            why.starts_with("undecided")
-                && why.contains("forget a message that still has an effect"),
-            "{why}"
-        );
-    }
+    assert_eq!([true, false].map(|first| found(Some(0), first)), ["GOOD in 1", "GOOD in 2"]);
 }
 
 #[test]

@@ -133,7 +133,7 @@ impl<P: Protocol> World<P> {
         }
         let node = self.viewed(node);
         let class = |message| {
-            let concern = self.protocol.concerns(other, message, node, may_crash);
+            let concern = self.concern((other, message), node, may_crash);
             let place = (0..).zip(CONCERNS).find(|(_, it)| *it == concern).expect("all are listed");
             let awaits = self.protocol.awaits(node, message, other, may_crash);
             let gist = || self.gist_ids.number(self.protocol.gist(message, node)) << GIST_FROM;
