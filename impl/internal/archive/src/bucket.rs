@@ -105,7 +105,8 @@ pub trait Bucket {
     fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>>;
 
     /// Lists objects like [`Bucket::list`], and adds to each a version string that changes when the
-    /// object is replaced. The string is empty if the bucket has no versions.
+    /// object is replaced. The string is empty if the bucket has no versions. In a folder, this also
+    /// lists the files that look like unfinished uploads.
     fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
         let listing = self.list(prefix);
         Box::pin(async move {

@@ -139,14 +139,17 @@ impl Parser {
             Rows::Json(scanner) => {
                 let Some(found) = scanner.next(&self.unread, is_last) else { return Ok(None) };
                 let text = self.unread.split_to(found.length);
-                Ok(Some((
-                    found.length,
-                    found.row.map(|(start, line)| (line, json_item(&text[start..]))),
-                )))
+                let row = found.row.map(|(start, line)| {
+                    self.decoder.note(line, &text[start..]);
+                    (line, json_item(&text[start..]))
+                });
+                Ok(Some((found.length, row)))
             }
             Rows::Csv(records, lines) => {
                 let Some(length) = line_length(&self.unread, is_last) else { return Ok(None) };
-                let row = records.add_line(*lines + 1, &self.unread.split_to(length))?;
+                let line = self.unread.split_to(length);
+                self.decoder.note(*lines + 1, &line);
+                let row = records.add_line(*lines + 1, &line)?;
                 *lines += 1;
                 Ok(Some((length, row)))
             }
@@ -233,6 +236,10 @@ impl<'f> Reader<'f> {
         };
         let rows;
         (rows, self.parser, self.input, self.checksum) = workers::run(usize::MAX, parse).await;
+        if let Some(line) = self.parser.as_ref().and_then(|it| it.decoder.proof_of_garbling()) {
+            let cause = text::UNKNOWN_ENCODING;
+            return Err(Refusal::Encoding(format!("{name}, line {line}: {cause}")));
+        }
         self.rows += rows.len() as u64;
         Ok(Some(rows))
     }

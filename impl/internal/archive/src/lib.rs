@@ -35,6 +35,7 @@ mod classify;
 mod expiry;
 pub mod export;
 mod file;
+mod folder;
 pub mod import;
 pub mod inventory;
 pub mod keys;

@@ -3,6 +3,7 @@
 use super::bucket::Pages;
 use super::bucket::{Bucket, Error, Objects, Reply};
 use super::classify::{self, explained};
+use super::folder;
 use super::pages::Listing;
 use super::s3_http::{Connector, filled, unfilled};
 use bytes::Bytes;
@@ -216,60 +217,9 @@ impl Real {
             result.map_err(|it| classify::of_request(shown, &it))
         })
     }
-}
 
-impl Bucket for Real {
-    fn create(&self) -> Reply<()> {
-        let (backend, location) = (self.backend.clone(), self.location.clone());
-        Box::pin(async move {
-            let Backend::Folder(path) = backend else { return Ok(()) };
-            let created = blocking(Work::Write, move || std::fs::create_dir_all(path)).await;
-            created.map_err(|it| classify::of_folder(&location, &it))
-        })
-    }
-
-    fn put(&self, name: &str, content: Bytes) -> Reply<()> {
-        self.request((name, REQUEST_MAX), |store, path| async move {
-            match store.put(&path, content.into()).await {
-                // For a put, `NotFound` means that the bucket is missing, not the object.
-                Err(object_store::Error::NotFound { source, .. }) => {
-                    Err(failure(source.to_string()))
-                }
-                result => result.map(drop),
-            }
-        })
-    }
-
-    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
-        let (start, version, own) =
-            (range.as_ref().map(|it| it.start), Rc::clone(&self.version), name.to_owned());
-        let reply = self.request((name, REQUEST_MAX), |store, path| async move {
-            let found = store.get_opts(&path, GetOptions::new().with_range(range)).await?;
-            let tag = found.meta.e_tag.clone();
-            if found.range.end - found.range.start > OBJECT_BYTES_MAX {
-                return Ok((store.get_range(&path, 0..OBJECT_BYTES_MAX).await?, tag));
-            }
-            Ok((found.bytes().await?, tag))
-        });
-        Box::pin(async move {
-            let (content, tag) = reply.await?;
-            if start == Some(0) {
-                version.replace(Some((own, tag)));
-            } else if start.is_some()
-                && version.borrow().as_ref().is_some_and(|it| it.0 == own && it.1 != tag)
-            {
-                return Err(Error::Unreadable(format!("{own} was replaced while it was read")));
-            }
-            Ok(content)
-        })
-    }
-
-    fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>> {
-        let listing = self.list_versions(prefix);
-        Box::pin(async move { Ok(listing.await?.into_iter().map(|it| (it.0, it.1)).collect()) })
-    }
-
-    fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
+    /// Lists the objects that the library shows, with their sizes and versions.
+    fn list_objects(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
         let (folder, wanted) = (prefix.rsplit_once('/').map_or("", |it| it.0), prefix.to_owned());
         let backend = self.backend.clone();
         self.request((folder, LISTING_MAX), |store, folder| async move {
@@ -299,6 +249,82 @@ impl Bucket for Real {
                     }
                 }
             }
+            all.sort_unstable();
+            Ok(all)
+        })
+    }
+}
+
+impl Bucket for Real {
+    fn create(&self) -> Reply<()> {
+        let (backend, location) = (self.backend.clone(), self.location.clone());
+        Box::pin(async move {
+            let Backend::Folder(path) = backend else { return Ok(()) };
+            let created = blocking(Work::Write, move || std::fs::create_dir_all(path)).await;
+            created.map_err(|it| classify::of_folder(&location, &it))
+        })
+    }
+
+    fn put(&self, name: &str, content: Bytes) -> Reply<()> {
+        self.request((name, REQUEST_MAX), |store, path| async move {
+            match store.put(&path, content.into()).await {
+                // For a put, `NotFound` means that the bucket is missing, not the object.
+                Err(object_store::Error::NotFound { source, .. }) => {
+                    Err(failure(source.to_string()))
+                }
+                result => result.map(drop),
+            }
+        })
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        if let (Backend::Folder(root), Some(range)) = (&self.backend, range.clone())
+            && folder::is_like_upload(name)
+            && Path::parse(name).is_ok()
+        {
+            let (path, name) = (root.join(name.trim_start_matches('/')), name.to_owned());
+            return Box::pin(async move {
+                let read = blocking(Work::Read, move || folder::read(&path, range)).await;
+                read.map_err(|it| Error::Unreadable(format!("{name}: {it}")))
+            });
+        }
+        let (start, version, own) =
+            (range.as_ref().map(|it| it.start), Rc::clone(&self.version), name.to_owned());
+        let reply = self.request((name, REQUEST_MAX), |store, path| async move {
+            let found = store.get_opts(&path, GetOptions::new().with_range(range)).await?;
+            let tag = found.meta.e_tag.clone();
+            if found.range.end - found.range.start > OBJECT_BYTES_MAX {
+                return Ok((store.get_range(&path, 0..OBJECT_BYTES_MAX).await?, tag));
+            }
+            Ok((found.bytes().await?, tag))
+        });
+        Box::pin(async move {
+            let (content, tag) = reply.await?;
+            if start == Some(0) {
+                version.replace(Some((own, tag)));
+            } else if start.is_some()
+                && version.borrow().as_ref().is_some_and(|it| it.0 == own && it.1 != tag)
+            {
+                return Err(Error::Unreadable(format!("{own} was replaced while it was read")));
+            }
+            Ok(content)
+        })
+    }
+
+    fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>> {
+        let listing = self.list_objects(prefix);
+        Box::pin(async move { Ok(listing.await?.into_iter().map(|it| (it.0, it.1)).collect()) })
+    }
+
+    fn list_versions(&self, prefix: &str) -> Reply<Vec<(String, u64, String)>> {
+        let listing = self.list_objects(prefix);
+        let Backend::Folder(root) = self.backend.clone() else { return listing };
+        let (prefix, location) = (prefix.to_owned(), self.location.clone());
+        Box::pin(async move {
+            // The library's listing comes first, because it refuses bad prefixes and loops of links.
+            let mut all = listing.await?;
+            let hidden = blocking(Work::Read, move || folder::list_hidden(&root, &prefix)).await;
+            all.extend(hidden.map_err(|it| classify::of_folder(&location, &it))?);
             all.sort_unstable();
             Ok(all)
         })

@@ -45,6 +45,7 @@ impl From<Refusal> for Error {
         match refusal {
             Refusal::Bucket(error) => error.into(),
             Refusal::Export(cause) => Self::Final("InvalidExport", cause),
+            Refusal::Encoding(cause) => Self::Final("InvalidEncoding", cause),
         }
     }
 }

@@ -27,9 +27,22 @@ const TITLE_LINES_MAX: u64 = 20;
 /// The fields of a record, or what is wrong with it.
 type Fields = Result<Vec<String>, &'static str>;
 
+/// Whether a column has spaces before and after its values that are no part of them.
+#[derive(Clone, Copy, Default)]
+struct Padding {
+    before: bool,
+    after: bool,
+}
+
 /// Divides lines into fields.
 struct Splitter {
     reader: Reader,
+    /// The bytes that can pad a field: a space and a tab, unless that is the delimiter.
+    blanks: &'static [u8],
+    /// The padding of each column, which is removed from its fields.
+    padding: Vec<Padding>,
+    /// Whether the current record is a header. Its padding then becomes that of the columns.
+    is_header: bool,
     /// The concatenated fields of the current record. `ends` holds the offset at which each field
     /// ends.
     text: Vec<u8>,
@@ -40,9 +53,16 @@ struct Splitter {
 }
 
 impl Splitter {
-    fn new(delimiter: u8) -> Self {
+    fn new(delimiter: u8, is_header: bool) -> Self {
         Self {
             reader: ReaderBuilder::new().delimiter(delimiter).build(),
+            blanks: match delimiter {
+                b' ' => b"\t",
+                b'\t' => b" ",
+                _ => b" \t",
+            },
+            padding: Vec::new(),
+            is_header,
             text: Vec::new(),
             ends: Vec::new(),
             written: Vec::new(),
@@ -55,7 +75,15 @@ impl Splitter {
         let end: &[u8] = if matches!(line.last(), Some(b'\n' | b'\r')) { b"" } else { b"\n" };
         let mut output = [0; 1_024];
         for mut input in [line, end] {
-            while !input.is_empty() {
+            while let [first, rest @ ..] = input {
+                // Skip the padding here, so that a quotation mark after it opens the field.
+                if self.written.is_empty()
+                    && self.blanks.contains(first)
+                    && self.is_padded(|it| &mut it.before)
+                {
+                    input = rest;
+                    continue;
+                }
                 let (result, read, written) = self.reader.read_field(input, &mut output);
                 self.written.extend_from_slice(&input[..read]);
                 input = &input[read..];
@@ -74,6 +102,16 @@ impl Splitter {
         Ok(None)
     }
 
+    /// Returns whether blanks on one side of the current field are padding. In a header they always are.
+    fn is_padded(&mut self, side: fn(&mut Padding) -> &mut bool) -> bool {
+        let column = self.ends.len();
+        if self.is_header {
+            self.padding.resize(column + 1, Padding::default());
+            *side(&mut self.padding[column]) = true;
+        }
+        self.padding.get_mut(column).is_some_and(|it| *side(it))
+    }
+
     fn end_field(&mut self) {
         let text = &self.text[self.ends.last().copied().unwrap_or(0)..];
         // The library accepts text after a closing quotation mark, so a missing mark would swallow
@@ -83,12 +121,19 @@ impl Splitter {
             let inner = rest.trim_ascii_end().strip_suffix(b"\"");
             self.is_misquoted |= inner.is_none_or(|inner| marks(inner) != 2 * marks(text));
         }
+        // The field as it is written ends with its delimiter.
+        let blanks = self.written.iter().rev().skip(1).take_while(|it| self.blanks.contains(it));
+        let blanks = blanks.count();
+        if blanks > 0 && self.is_padded(|it| &mut it.after) {
+            self.text.truncate(self.text.len() - blanks);
+        }
         self.written.clear();
         self.ends.push(self.text.len());
     }
 
     fn take_fields(&mut self) -> Fields {
         let (text, ends, mut start) = (take(&mut self.text), take(&mut self.ends), 0);
+        self.is_header = false;
         if take(&mut self.is_misquoted) {
             return Err("a quotation mark is not closed, or text follows the closing one");
         }
@@ -109,8 +154,10 @@ pub(super) struct Records {
     /// The number of the first line above the header, and the reason why that line is not a valid
     /// header.
     title: Option<(u64, String)>,
-    /// The numbers of fields that the lines above the header have, for each candidate delimiter.
-    title_widths: BTreeSet<(u8, usize)>,
+    /// The lines above the header, with their numbers.
+    above: Vec<(u64, Vec<u8>)>,
+    /// Whether a row with a value has been read, apart from the file's header.
+    has_rows: bool,
     /// The attributes with a defined type.
     typed: Vec<KeyAttribute>,
     key: KeySchema,
@@ -127,7 +174,8 @@ impl Records {
             splitter: None,
             is_header_given: header.is_some(),
             title: None,
-            title_widths: BTreeSet::new(),
+            above: Vec::new(),
+            has_rows: false,
             header,
             typed,
             key: definition.key_schema.clone(),
@@ -162,8 +210,9 @@ impl Records {
             self.delimiter = self.delimiter.or(delimiter);
         }
         let first_line = *self.first_line.get_or_insert(number);
-        let splitter =
-            self.splitter.get_or_insert_with(|| Splitter::new(self.delimiter.unwrap_or(b',')));
+        let splitter = self.splitter.get_or_insert_with(|| {
+            Splitter::new(self.delimiter.unwrap_or(b','), self.header.is_none())
+        });
         let Some(fields) = splitter.add(line)? else { return Ok(None) };
         self.first_line = None;
         let fields = match fields {
@@ -177,35 +226,66 @@ impl Records {
                 )));
             }
         };
-        match &self.header {
-            _ if fields.iter().all(String::is_empty) => {}
-            // In a file with one column, such as a list of words, a row that equals the column's
-            // name may well be an item.
-            Some(header) if named(header) == 1 && self.is_header_given => {
-                return Ok(Some((first_line, self.item(header, fields))));
-            }
-            Some(header) if named(header) == 1 && repeats(header, &fields) => {
-                let cause = "the row may be an item or the header again; if it is an item, remove the header and give HeaderList";
-                return Ok(Some((first_line, Err(cause.to_owned()))));
-            }
-            Some(header) if repeats(header, &fields) => {}
-            Some(header) if is_reordered(header, &fields) => {
+        if named(&fields) == 0 {
+            return Ok(None);
+        }
+        let Some(header) = &self.header else {
+            let header: Vec<_> = fields.iter().map(|it| it.trim().to_owned()).collect();
+            self.check_title(&header)?;
+            check_header(self.header.insert(header), &self.key)?;
+            return Ok(None);
+        };
+        let is_first = !std::mem::replace(&mut self.has_rows, true);
+        if !repeats(header, &fields) {
+            if is_reordered(header, &fields) {
                 return Err("the row is a header with the columns in another order; put it and its rows into a file of their own".to_owned());
             }
-            Some(header) => return Ok(Some((first_line, self.item(header, fields)))),
-            None if named(&fields) > 1
-                && self
-                    .title_widths
-                    .contains(&(self.delimiter.unwrap_or(b','), named(&fields))) =>
-            {
-                return Err("the row names the key, but a row above it has as many fields; add a header or give HeaderList, or remove the title".to_owned());
-            }
-            None => {
-                let header = fields.iter().map(|it| it.trim().to_owned()).collect();
-                check_header(self.header.insert(header), &self.key)?;
-            }
+            return Ok(Some((first_line, self.item(header, fields))));
         }
-        Ok(None)
+        // The row equals the header. In a file with one column, such as a list of words, it may
+        // well be an item.
+        let (item, has_one_column) = (self.item(header, fields), named(header) == 1);
+        let row = match (self.is_header_given, has_one_column) {
+            (false, false) => return Ok(None),
+            (false, true) => Err("the row may be an item or the header again; if it is an item, remove the header and give HeaderList".to_owned()),
+            (true, false) if item.is_err() => return Ok(None),
+            (true, false) if is_first => Err("the row equals HeaderList; if it is a header, leave HeaderList out, and if it is an item, move it down".to_owned()),
+            (true, _) => item,
+        };
+        Ok(Some((first_line, row)))
+    }
+
+    /// Fails if a line above the header could be data.
+    fn check_title(&self, header: &[String]) -> Result<(), String> {
+        let key_column = header.iter().position(|it| *it == self.key.partition.name);
+        let (mut is_set_apart, mut has_word) = (false, false);
+        for (number, line) in self.above.iter().rev() {
+            let fields = Splitter::new(self.delimiter.unwrap_or(b','), true).add(line)?;
+            let Some(Ok(fields)) = fields else { continue };
+            // A row of only delimiters, which is how a spreadsheet writes an empty row, separates the
+            // title from the data. An empty line does not, since some files have one after each row.
+            is_set_apart |= line.trim_ascii().iter().all(|it| DELIMITERS.contains(it));
+            let key = key_column.and_then(|it| fields.get(it)).map_or("", String::as_str);
+            let is_word = !key.is_empty() && !key.contains(char::is_whitespace);
+            // A title is a phrase or a capitalized word, whereas keys are like `17`, `A1` or `ann`.
+            let is_like_key = is_word
+                && (key.starts_with(char::is_lowercase)
+                    || key.contains(|it: char| it.is_ascii_digit()));
+            let filled = fields.iter().filter(|it| !it.is_empty()).count();
+            let is_as_wide = named(header) > 1 && named(&fields) == named(header);
+            let is_item = !key.is_empty() && self.item(header, fields).is_ok();
+            let is_like_row =
+                is_item && (filled > 1 || is_word && (has_word || named(header) == 1));
+            if is_like_key && (is_item || filled > 1)
+                || !is_set_apart && (is_as_wide || is_like_row)
+            {
+                return Err(format!(
+                    "the row names the key, but a row above it, in line {number}, could be data; put the header first, give HeaderList, or remove the title"
+                ));
+            }
+            has_word |= is_item && is_word;
+        }
+        Ok(())
     }
 
     /// Returns the error row for any input that is left incomplete at the end of the file.
@@ -219,24 +299,16 @@ impl Records {
         ))
     }
 
-    /// Returns whether to skip a line that does not name the key, because it is part of a title
-    /// above the header. Fails if the title exceeds `TITLE_LINES_MAX` lines.
+    /// Returns whether to set aside a line that does not name the key, because it may be part of a
+    /// title above the header. Fails if the title exceeds `TITLE_LINES_MAX` lines.
     fn skips_title(&mut self, number: u64, line: &[u8]) -> Result<bool, String> {
-        let Some(fields) = Splitter::new(self.delimiter.unwrap_or(b',')).add(line)? else {
+        let Some(fields) = Splitter::new(self.delimiter.unwrap_or(b','), true).add(line)? else {
             return Ok(false);
         };
         let cause = fields.map_or_else(str::to_owned, |it| {
             check_header(&it, &self.key).err().unwrap_or_default()
         });
-        for delimiter in self.delimiter.into_iter().chain(DELIMITERS) {
-            let fields = Splitter::new(delimiter).add(line)?.and_then(Result::ok);
-            self.title_widths.extend(fields.map(|it| (delimiter, named(&it))));
-        }
-        // A row of only delimiters, which is how a spreadsheet writes an empty row, separates the
-        // title from the data. An empty line does not, since some files have one after each row.
-        if line.trim_ascii().iter().all(|it| DELIMITERS.contains(it)) {
-            self.title_widths.clear();
-        }
+        self.above.push((number, line.to_vec()));
         let (first, cause) = self.title.get_or_insert((number, cause));
         if number - *first < TITLE_LINES_MAX {
             Ok(true)
@@ -250,7 +322,9 @@ impl Records {
     fn find_delimiter(&self, line: &[u8]) -> Option<u8> {
         let given = self.delimiter.as_ref().map(std::slice::from_ref);
         given.unwrap_or(&DELIMITERS).iter().copied().find(|&delimiter| {
-            let Ok(Some(Ok(fields))) = Splitter::new(delimiter).add(line) else { return false };
+            let Ok(Some(Ok(fields))) = Splitter::new(delimiter, true).add(line) else {
+                return false;
+            };
             match &self.header {
                 Some(header) => header.len() == 1 || header.len() == fields.len(),
                 None => fields.iter().any(|it| it.trim() == self.key.partition.name),

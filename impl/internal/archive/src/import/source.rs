@@ -1,6 +1,7 @@
 //! Finds the files of an import. If they belong to an export, its manifests must describe exactly those files.
 
 use super::super::bucket::get_nonempty;
+use super::super::folder::is_like_upload;
 use super::super::{Error, Objects};
 use super::Format;
 use bytes::Bytes;
@@ -54,6 +55,8 @@ pub enum Refusal {
     /// The files are not exactly one complete, full export. The message does not quote their
     /// content.
     Export(String),
+    /// A file has another encoding than it was read with, so its rows may be garbled.
+    Encoding(String),
 }
 
 impl From<Error> for Refusal {
@@ -77,16 +80,13 @@ fn parent(folder: &str) -> (&str, &str) {
 /// prefix names them.
 pub(super) fn holds_items(name: &str, prefix: &str) -> bool {
     let is_hidden = format!("/{name}").rfind("/.").is_some_and(|at| at >= prefix.len());
-    let markers = [
-        "manifest-summary.",
-        "manifest-files.",
-        STARTED,
-        "_SUCCESS",
-        "~$",
-        "Thumbs.db",
-        "desktop.ini",
-    ];
-    !is_hidden && !markers.iter().any(|it| split(name).1.starts_with(it))
+    let file = split(name).1;
+    let is_manifest = matches!(
+        file.split_once('.'),
+        Some(("manifest-summary" | "manifest-files", "json" | "md5" | "checksum"))
+    );
+    let is_marker = [STARTED, "_SUCCESS", "Thumbs.db", "desktop.ini"].contains(&file);
+    !(is_hidden || is_manifest || is_marker || file.starts_with("~$"))
 }
 
 /// Returns the folder of the export to which an object belongs, judging only by the object's name.
@@ -240,7 +240,7 @@ async fn read_manifests(
 /// Entries outside the prefix are ignored.
 async fn attach(
     bucket: &Objects,
-    files: &mut [File],
+    files: &mut Vec<File>,
     listed: Vec<Listed>,
     (folder, prefix): (&str, &str),
 ) -> Result<(), Refusal> {
@@ -251,6 +251,8 @@ async fn attach(
     for file in &mut *files {
         file.listed = wanted.remove(&file.name);
     }
+    // An export that was interrupted and resumed may have left an unfinished upload in a folder.
+    files.retain(|it| it.listed.is_some() || !is_like_upload(&it.name));
     // An empty object holds no items. It may be the marker of a folder.
     let unlisted = files.iter().find(|it| it.listed.is_none() && it.size > 0);
     let fault = match (wanted.keys().next(), unlisted) {

@@ -14,18 +14,29 @@ fn rows(format: &Format, file: &[u8]) -> Vec<String> {
     rows_of("people", format, file)
 }
 
-/// Parses a file in small and in large chunks, asserts that both give the same rows, and returns
-/// the rows.
+/// Returns the rows of a file for a table whose key is a string.
+fn named_rows(format: &Format, file: &str) -> Vec<String> {
+    rows_with(&schema(KeyKind::S), "people", format, file.as_bytes())
+}
+
 fn rows_of(name: &str, format: &Format, file: &[u8]) -> Vec<String> {
-    let key =
-        KeySchema { partition: KeyAttribute { name: "id".into(), kind: KeyKind::N }, sort: None };
+    rows_with(&schema(KeyKind::N), name, format, file)
+}
+
+fn schema(kind: KeyKind) -> Schema {
+    let key = KeySchema { partition: KeyAttribute { name: "id".into(), kind }, sort: None };
     let definition =
         TableDefinition::new(TableName::new("people").unwrap(), key, BillingMode::PayPerRequest);
     let table =
         TableDescription { definition, id: TableId(1), created_unix_ms: 0, expiry_attribute: None };
-    let schema = Schema::new(table, TableOptions::default());
+    Schema::new(table, TableOptions::default())
+}
+
+/// Parses a file in small and in large chunks, asserts that both give the same rows, and returns
+/// the rows.
+fn rows_with(schema: &Schema, name: &str, format: &Format, file: &[u8]) -> Vec<String> {
     let [small, large] = [5, 1 << 20].map(|size| {
-        let (mut parser, mut parts) = (Parser::new(name, format, &schema), file.chunks(size));
+        let (mut parser, mut parts) = (Parser::new(name, format, schema), file.chunks(size));
         let (mut input, mut all) = (Bytes::new(), Vec::new());
         while !parser.has_ended {
             if input.is_empty() {
@@ -205,4 +216,104 @@ fn no_row_is_lost_or_misread_for_a_doubtful_header_or_an_open_list() {
         assert!(last.starts_with(fault), "{last}");
     }
     assert!(!holds_items("in/~$a.csv", "in/") && !holds_items("Thumbs.db", ""));
+}
+
+#[test]
+fn a_title_is_skipped_and_a_row_that_could_be_data_is_not() {
+    let read = |above: &str| named_rows(&CSV, &format!("{above}\nid,name,note\nx,,\n"));
+    for title in [
+        "Customers",
+        "Customers,,",
+        "Sales in 2024,,\n,,",
+        "Customers,March,draft\n,,",
+        "Customers, by region",
+        "# Exported: 2024-03-01\n# Source: shop",
+    ] {
+        assert_eq!(read(title), [r#"{"id":{"S":"x"}}"#], "{title}");
+    }
+    for data in [
+        "1,Ann,\n2,Bob,",
+        "Ann,Smith,",
+        "1,Ann",
+        "A1,,",
+        "ann,,",
+        "Ann,,\nBob,,",
+        "1,Ann,new\n,,",
+        "Customers,March,draft",
+    ] {
+        assert!(matches!(&read(data)[..], [only] if only.contains("could be data")), "{data}");
+    }
+    assert!(named_rows(&CSV, "Ann\nid\nzoe\n")[0].contains("in line 1, could be data"));
+}
+
+#[test]
+fn with_a_given_header_no_row_is_silently_taken_for_one() {
+    let given = Format::Csv { delimiter: None, header: Some(vec!["id".into(), "name".into()]) };
+    let found = named_rows(&given, "id,name\nid,name\n");
+    assert!(found[0].starts_with("1: the row equals HeaderList"), "{found:?}");
+    assert_eq!(found[1..], [r#"{"id":{"S":"id"},"name":{"S":"name"}}"#]);
+}
+
+#[test]
+fn the_rows_lose_the_spaces_that_the_header_has_and_no_others() {
+    for (file, id, name) in [
+        ("name, id\nAnn, a1\n", "a1", "Ann"),
+        ("name , id \r\nAnn  ,  a1  \r\n", "a1", "Ann"),
+        ("\"id\", \"name\" \n\"a1\", \" Ann, B \" \n", "a1", " Ann, B "),
+        ("name\t id\n Ann \t a1", "a1", " Ann "),
+        ("name,id\nAnn , a1\n", " a1", "Ann "),
+    ] {
+        let wanted = serde_json::json!({"id": {"S": id}, "name": {"S": name}}).to_string();
+        assert_eq!(named_rows(&CSV, file), [wanted], "{file}");
+    }
+}
+
+/// Imports a folder with these files, and returns the number of rows of each file that was read.
+async fn import(files: &[(&str, &[u8])], format: &Format) -> Result<Vec<usize>, Refusal> {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(folder.path().join("in/more")).unwrap();
+    for (name, content) in files {
+        let path = folder.path().join("in").join(name);
+        match content {
+            [] => std::os::unix::fs::symlink("gone", path).unwrap(),
+            _ => std::fs::write(path, content).unwrap(),
+        }
+    }
+    let location = ringleader_config::archive::Location::Folder(folder.path().to_owned());
+    let s3 = ringleader_config::archive::S3::default();
+    let (bucket, mut counts) = (crate::object_store::open(&location, &s3).unwrap(), Vec::new());
+    for file in Listing::read((&bucket, "in/"), format).await?.files {
+        let mut reader = Reader::new(bucket.clone(), &file, format, &schema(KeyKind::S));
+        let mut count = 0;
+        while let Some(rows) = reader.rows().await? {
+            count += rows.len();
+        }
+        counts.push(count);
+    }
+    Ok(counts)
+}
+
+#[tokio::test]
+async fn no_data_file_is_passed_over_for_its_name() {
+    let names = ["batch#2", "more/a.csv#13", "_started.csv", "manifest-files.csv", "_SUCCESS"];
+    let files = names.map(|name| (name, &b"id\n1\n2\n"[..]));
+    assert_eq!(import(&files, &CSV).await.unwrap(), [2; 4]);
+    let broken_link = import(&[("a.csv", b"")], &CSV).await;
+    assert!(matches!(broken_link, Err(Refusal::Bucket(Error::Missing(_)))), "{broken_link:?}");
+}
+
+#[tokio::test]
+async fn a_file_that_decodes_only_in_part_is_refused_whole() {
+    // In GBK, the first of these names happens to be valid UTF-8.
+    let [lucky, other] = [&b"\xd0\xa1"[..], b"\xcd\xf5"];
+    let json = |id: &[u8]| [br#"{"Item":{"id":{"S":""#, id, b"\"}}}\n"].concat();
+    for (format, file) in [
+        (CSV, [b"id\n", lucky, b"\n", other].concat()),
+        (CSV, [b"id\n", other, b"\n", lucky].concat()),
+        (Format::Json, [json(lucky), json(other)].concat()),
+    ] {
+        let found = import(&[("a", &file)], &format).await;
+        assert!(matches!(found, Err(Refusal::Encoding(_))), "{found:?}");
+        assert_eq!(import(&[("a.charset=gbk", &file)], &format).await.unwrap(), [2]);
+    }
 }
