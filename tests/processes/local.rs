@@ -172,6 +172,7 @@ fn a_flag_that_cannot_be_honoured_is_named() {
     for (arguments, named) in [
         ("local -delayTransientStatuses", "-delayTransientStatuses is not supported"),
         ("local -inMemory -dbPath data", "-dbPath"),
+        ("local -inMemory false", "would keep no data"),
         ("local -optimizeDbBeforeStartup", "-dbPath"),
         ("local -dbPath /dev/null/data", "-dbPath /dev/null/data: cannot write there"),
         ("local -cors a/b", "-cors"),

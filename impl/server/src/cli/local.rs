@@ -133,6 +133,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 .to_owned(),
 ));
     }
+    if arguments.in_memory && arguments.ignored.iter().any(|it| it.eq_ignore_ascii_case("false")) {
+        return Err(Failure::Configuration(
+            "`false` does not switch a flag off, so -inMemory would keep no data. Omit the flag that you do not want, and the word `false`".to_owned(),
+        ));
+    }
     configure_allocator();
     for word in arguments.ignored.iter().filter(|it| *it != "true") {
         tracing::warn!(
