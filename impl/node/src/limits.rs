@@ -212,6 +212,10 @@ pub(crate) const SPACE_SERVICE: u8 = u8::MAX;
 pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
     Duration::from_millis(20)..=Duration::from_millis(500);
 
+/// How long the log must have had no work before its receipt is synced. Writes that follow each other
+/// more closely than this never wait for that sync.
+pub(crate) const LOG_IDLE: Duration = Duration::from_secs(1);
+
 /// How often a node whose disk is full measures its free space and notifies its peers.
 pub(crate) const FULL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -87,6 +87,10 @@ pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Res
         Damage::FlipTree => store_files(node.data())?,
         Damage::FlipLog | Damage::CutLog | Damage::TearLog => vec![last_segment(node.data())?],
     };
+    if damage == Damage::TearLog {
+        // A write that is torn never gets its receipt. With one, the node would refuse to start.
+        File::create(node.data().join("log/receipt")).context("cannot empty the log's receipt")?;
+    }
     let changes = paths.into_iter().map(|path| change(damage, path)).collect::<Result<_>>()?;
     Ok(Damaged { damage, victim, changes })
 }

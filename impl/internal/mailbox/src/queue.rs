@@ -106,6 +106,21 @@ impl<T> BatchQueue<T> {
         true
     }
 
+    /// Waits up to `limit` for an item, and returns whether the queue is still empty. Returns at
+    /// once if the queue is closed. Only the thread that takes the items may call this.
+    ///
+    /// # Panics
+    /// The same as for [`BatchQueue::take`].
+    #[must_use]
+    pub fn stays_empty(&self, limit: std::time::Duration) -> bool {
+        let mut state = self.lock();
+        if state.items.is_empty() && !state.closed {
+            let waited = self.shared.ready.wait_timeout(state, limit);
+            state = waited.expect("no holder of this lock panics").0;
+        }
+        state.items.is_empty()
+    }
+
     /// Moves all queued items to the end of `batch`, without waiting.
     pub fn try_take(&self, batch: &mut Vec<T>) {
         move_all(&mut self.lock().items, batch);

@@ -2,7 +2,7 @@
 //! in flight go into the next commit, so one sync serves all of the node's replicas and journals.
 
 use crate::error::NodeError;
-use crate::limits::{FULL_INTERVAL, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
+use crate::limits::{FULL_INTERVAL, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX, LOG_IDLE};
 use crate::system::{self, System, Work};
 use ringleader_mailbox::{BatchQueue, Mailbox, Poster, mailbox};
 use ringleader_replica::LogRecord;
@@ -174,6 +174,9 @@ fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<(Completi
         if !post(poster, commit(&mut wal, &mut batch), begun) {
             return;
         }
+        if work.stays_empty(LOG_IDLE) && !settle(&mut wal, poster) {
+            return;
+        }
     }
 }
 
@@ -186,7 +189,12 @@ async fn write_simulated(
 ) {
     let mut batch = Vec::new();
     loop {
-        pushed.notified().await;
+        if tokio::time::timeout(LOG_IDLE, pushed.notified()).await.is_err() {
+            if !settle(&mut wal, &poster) {
+                return;
+            }
+            pushed.notified().await;
+        }
         work.try_take(&mut batch);
         if batch.is_empty() {
             continue;
@@ -208,6 +216,11 @@ fn commit(wal: &mut Wal, batch: &mut Vec<Records>) -> Completion {
     let completion = group_commit::write_groups(wal, records);
     batch.clear();
     completion
+}
+
+/// Settles an idle log, and reports a failure to do so. Returns whether the log may be written again.
+fn settle(wal: &mut Wal, poster: &Poster<(Completion, Duration)>) -> bool {
+    wal.settle().map_err(|error| poster.post((Err(error), Duration::ZERO))).is_ok()
 }
 
 /// Reports a commit that began at `begun`. Returns whether the log may be written again.

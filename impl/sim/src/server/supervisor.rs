@@ -429,8 +429,8 @@ impl Supervisor {
         }
     }
 
-    /// Flips a bit in a log record before the last group commit. Damage to the last commit would
-    /// look like a torn write.
+    /// Flips a bit in a log record before the last group commit. A crash may have come before the
+    /// receipt of the last commit, which then counts as a torn write.
     fn damage_log(&self, disk: &SimulatedDisk) -> Option<()> {
         let segment_length = self.world.setup.limits[&Limit::Segment] as u64;
         let recovered = self.machine.read_log(segment_length)?;

@@ -4,6 +4,9 @@
 //! no copy in the page cache). Where the file system refuses direct writes (some network, overlay and
 //! memory file systems), and on other systems, the same bytes are written through the page cache and synced.
 //!
+//! A file stays writable after it is deleted or its directory is moved away, but no restart finds what is
+//! written then. So a sync succeeds only if the file and its directory are still in place afterwards.
+//!
 //! The directory has mode 0700 and its files 0600, whatever the umask. A file from an earlier release
 //! gets that mode when it is opened; files that storage never opens are left alone.
 
@@ -11,7 +14,7 @@ use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use rustix::io::Errno;
 
@@ -55,6 +58,24 @@ fn open_private(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     Ok(file)
 }
 
+/// The locked file of a directory. Dropping it unlocks the directory.
+#[derive(Debug)]
+struct Lock {
+    file: File,
+    path: PathBuf,
+}
+
+impl Lock {
+    /// Returns whether the lock's path still leads to the locked file.
+    fn is_in_place(&self) -> io::Result<bool> {
+        let held = self.file.metadata()?;
+        match self.path.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            found => found.map(|it| (it.dev(), it.ino()) == (held.dev(), held.ino())),
+        }
+    }
+}
+
 /// A directory of the file system. It keeps two file descriptors open.
 #[derive(Debug)]
 pub struct DirectoryDisk {
@@ -62,8 +83,7 @@ pub struct DirectoryDisk {
     /// The directory itself. It is kept open, so that syncing it cannot fail for lack of file
     /// descriptors.
     directory: File,
-    /// The lock file. Dropping it unlocks the directory.
-    _lock: File,
+    lock: Arc<Lock>,
 }
 
 impl DirectoryDisk {
@@ -83,13 +103,24 @@ impl DirectoryDisk {
         }
         let lock = open_private(&path.join(LOCK_NAME), OpenOptions::new().create(true))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path, directory, _lock: lock }),
+            Ok(()) => {
+                // The process may change its working directory while the disk is open.
+                let path = std::path::absolute(path)?;
+                let lock = Arc::new(Lock { file: lock, path: path.join(LOCK_NAME) });
+                Ok(Self { path, directory, lock })
+            }
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 format!("{} is in use by another process", path.display()),
             )),
             Err(TryLockError::Error(error)) => Err(error),
         }
+    }
+
+    fn open_with(&self, name: &str, options: &mut OpenOptions) -> io::Result<Arc<dyn DiskFile>> {
+        let (path, lock) = (self.path.join(name), Arc::downgrade(&self.lock));
+        let file = open_private(&path, options)?;
+        Ok(Arc::new(DirectoryFile { file, direct: OnceLock::new(), path, lock }))
     }
 }
 
@@ -111,15 +142,11 @@ impl Disk for DirectoryDisk {
     }
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let path = self.path.join(name);
-        let file = open_private(&path, OpenOptions::new().create_new(true))?;
-        Ok(Arc::new(DirectoryFile { file, direct: OnceLock::new(), path }))
+        self.open_with(name, OpenOptions::new().create_new(true))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let path = self.path.join(name);
-        let file = open_private(&path, &mut OpenOptions::new())?;
-        Ok(Arc::new(DirectoryFile { file, direct: OnceLock::new(), path }))
+        self.open_with(name, &mut OpenOptions::new())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -144,9 +171,24 @@ struct DirectoryFile {
     direct: OnceLock<Option<File>>,
     /// The file's path when it was opened. A later rename does no harm: see `direct_descriptor`.
     path: PathBuf,
+    /// The directory's lock. It is held weakly, so that an open file does not keep the directory locked.
+    lock: Weak<Lock>,
 }
 
 impl DirectoryFile {
+    /// Fails if a restart would not find this file.
+    fn check_in_place(&self) -> io::Result<()> {
+        if self.file.metadata()?.nlink() > 0
+            && self.lock.upgrade().map_or(Ok(true), |it| it.is_in_place())?
+        {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the data in {} was deleted, moved or replaced while it was in use",
+            self.path.parent().unwrap_or(&self.path).display()
+        )))
+    }
+
     /// Returns the descriptor for direct writes, opening it at the first durable write. Callers
     /// open a file under its final name before such a write, so `path` still refers to the file. If
     /// the path is gone, this returns `None`, and the write falls back to the descriptor in `file`.
@@ -182,7 +224,8 @@ impl DiskFile for DirectoryFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        platform::sync_data(&self.file)
+        platform::sync_data(&self.file)?;
+        self.check_in_place()
     }
 
     fn write_durable(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -193,7 +236,7 @@ impl DiskFile for DirectoryFile {
                 // The kernel rejected the direct write as invalid before it wrote any byte, so it
                 // is safe to fall back to the page cache.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
-                result => return result,
+                result => return result.and_then(|()| self.check_in_place()),
             }
         }
         self.write_at(offset, bytes)?;
@@ -214,7 +257,7 @@ mod tests {
 
     fn opened(path: &Path) -> DirectoryFile {
         let file = OpenOptions::new().write(true).open(path).unwrap();
-        DirectoryFile { file, direct: OnceLock::new(), path: path.to_owned() }
+        DirectoryFile { file, direct: OnceLock::new(), path: path.to_owned(), lock: Weak::new() }
     }
 
     /// Checks the flags and calls that make a write durable. Without this test, only a power loss

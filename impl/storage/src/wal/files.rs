@@ -4,6 +4,7 @@
 //! creating            exists only during `create`: the other files are not a log yet
 //! identity            names the log's owner and its first segment
 //! identity.new        the next `identity`; removed when the log is opened
+//! receipt             says up to which position the log is durable
 //! 000000000005.wal    segment 5, and so on without a gap. Segments below the first are trimmed: they
 //!                     wait to be reused, and are removed when the log is opened
 //! 000000000007.new    a segment that is being prepared; removed when the log is opened
@@ -15,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use super::blocks::Blocks;
 use super::error::{Damage, OpenError};
 use super::reader::in_memory;
-use super::{BLOCK_LENGTH, Lsn, Options};
+use super::{BLOCK_LENGTH, Lsn, Options, receipt};
 use crate::disk::{Disk, DiskFile};
 use crate::encryption::Key;
 
@@ -294,7 +295,10 @@ pub(super) fn create_log(disk: &Arc<dyn Disk>, options: &Options) -> Result<(), 
     }
     sync_directory()?;
     for name in &names {
-        if segment_number(name).is_some() || is_unfinished(name) || name == IDENTITY_NAME {
+        if segment_number(name).is_some()
+            || is_unfinished(name)
+            || [IDENTITY_NAME, receipt::NAME].contains(&name.as_str())
+        {
             disk.remove(name).map_err(|error| failed("remove", name, error))?;
         }
     }

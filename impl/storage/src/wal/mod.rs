@@ -2,7 +2,7 @@
 //!
 //! One log serves all replicas of a node, and each record names the *stream* (replica) that it
 //! belongs to. The log is a sequence of *segments*, which are files of equal length. Each segment
-//! is filled with zeros before its first use, so a commit is a single write and changes no file's
+//! is filled with zeros before its first use, so a commit is a single sync and changes no file's
 //! length. An [`Lsn`] is a byte position in that sequence. Every group starts on a block boundary,
 //! so **no sector that holds an acknowledged record is written again**.
 //!
@@ -14,9 +14,10 @@
 //! * `WAL-3` recovery makes records durable before it reports them. Recovering again reports the
 //!   same records, even after a crash during recovery;
 //! * `WAL-4` records that recovery has cut off never come back;
-//! * `WAL-5` each record carries the position that was known to be durable when it was written. A
-//!   bad record below the last such position is damage, and `open` fails. A bad record at or above
-//!   that position is a torn write, and is cut off;
+//! * `WAL-5` each record carries the position that was known to be durable when it was written, and
+//!   each commit leaves a *receipt* with the position that it made durable. A bad record below the
+//!   highest such position is damage, and `open` fails. A bad record at or above that position is a
+//!   torn write, and is cut off;
 //! * `WAL-6` after one failed write or sync, nothing more is reported durable;
 //! * `WAL-7` a trimmed log starts at a segment boundary at or before the requested position, even
 //!   after a crash during trimming. Trimmed records never come back;
@@ -60,6 +61,7 @@ mod error;
 mod files;
 mod preparation;
 mod reader;
+mod receipt;
 mod record;
 mod recovery;
 mod traffic;

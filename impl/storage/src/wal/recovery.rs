@@ -2,11 +2,8 @@
 //!
 //! Recovery reads groups in order until it finds an incomplete group. Only the group that was being
 //! written at the crash can be torn, and everything before it was durable by then. So an incomplete
-//! group is the torn end of the log, unless a later group starts with a valid record that says that
+//! group is the torn end of the log, unless the receipt or a valid record of a later group says that
 //! a higher position was durable. In that case durable bytes have changed, and opening fails.
-//!
-//! No log can distinguish damage to its very last group from a torn write. In that case the other
-//! replicas still hold the group.
 //!
 //! Everything after the cut is zeroed and synced before any record is reported. Otherwise a new
 //! group of the same length could be written at the cut, and the remains of the torn write could be
@@ -20,7 +17,7 @@ use super::error::{Damage, OpenError};
 use super::files::{self, Header, Magic, open_io};
 use super::reader::{Records, Shared, WalReader, in_memory};
 use super::record::{self, Bad, Kind};
-use super::{BLOCK, BLOCK_LENGTH, Lsn, Options};
+use super::{BLOCK, BLOCK_LENGTH, Lsn, Options, receipt};
 use crate::disk::Disk;
 
 /// What a log held when it was opened.
@@ -245,7 +242,7 @@ fn scan_segment(decoder: &mut Decoder, options: &Options, number: u64, bytes: &[
 }
 
 /// Fails if the bad record is damage rather than a torn write. That is the case if a later record
-/// says that a position above `at` was already durable.
+/// or the receipt says that a position above `at` was already durable.
 #[expect(clippy::too_many_arguments, reason = "the scan's result, spelled out")]
 fn refuse_damage(
     disk: &Arc<dyn Disk>,
@@ -267,16 +264,18 @@ fn refuse_damage(
         let bytes = load(disk, options, later)?;
         witness = find_witness(decoder, options, later, &bytes, files::SEGMENT_HEADER_LENGTH, at);
     }
-    let Some(witness) = witness else {
+    let proof = if let Some(witness) = witness {
+        format!("when position {witness} was written")
+    } else if receipt::read(disk).map_err(|error| open_io("read", receipt::NAME, error))? > at {
+        format!("according to the file `{}`", receipt::NAME)
+    } else {
         return Ok(());
     };
     let (_, offset) = files::locate(options, bad_at);
     Err(Damage {
         file: files::segment_name(number),
         offset,
-        expected: format!(
-            "the record of position {bad_at}, which was durable when position {witness} was written"
-        ),
+        expected: format!("the record of position {bad_at}, which was durable {proof}"),
         found: bad.to_string(),
     }
     .into())

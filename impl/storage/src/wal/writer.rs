@@ -9,6 +9,7 @@ use super::encrypted::encrypt_group;
 use super::error::{OpenError, WriteError};
 use super::preparation::{Preparation, Prepared, prepare};
 use super::reader::{Shared, WalReader, in_memory};
+use super::receipt::{self, Receipt};
 use super::record::{self, Kind, View};
 use super::recovery::{self, Recovered};
 use super::traffic::TrafficCounters;
@@ -28,6 +29,7 @@ pub struct Wal {
     file: Arc<dyn DiskFile>,
     /// The number of the segment `file`.
     number: u64,
+    receipt: Receipt,
     /// The position of the next record. Invariant: a seal record still fits between this position
     /// and the end of the segment.
     position: Lsn,
@@ -106,10 +108,13 @@ impl Wal {
         let (number, _) = files::locate(&options, recovered.end);
         let name = files::segment_name(number);
         let file = shared.segment(number).map_err(|error| files::open_io("open", &name, error))?;
+        let receipt = Receipt::issue(disk, recovered.end)
+            .map_err(|error| files::open_io("write", receipt::NAME, error))?;
         let wal = Self {
             shared,
             file,
             number,
+            receipt,
             position: recovered.end,
             groups: Vec::new(),
             spare: Blocks::default(),
@@ -185,8 +190,25 @@ impl Wal {
             self.spare = group.blocks;
         }
         self.assert_invariants();
+        self.receipt.raise(self.position).map_err(|error| self.stop("write", error))?;
         self.shared.publish_end(self.position);
         Ok(self.position)
+    }
+
+    /// Makes the receipt of the last commit durable, so that damage to that commit is recognized
+    /// even after a power loss. Call this when the log falls idle. Otherwise it happens whenever the
+    /// operating system writes its cache back.
+    ///
+    /// # Errors
+    /// When the disk fails. The log then stops, as after a failed commit.
+    pub fn settle(&mut self) -> Result<(), WriteError> {
+        self.receipt.sync().map_err(|error| self.stop("sync", error))
+    }
+
+    /// Stops the log because an operation on its receipt has failed, and returns the error.
+    fn stop(&mut self, action: &'static str, source: std::io::Error) -> WriteError {
+        self.stopped = true;
+        WriteError::Io { action, file: receipt::NAME.to_owned(), source }
     }
 
     /// From now on, prepares the next segment on a background thread, so that a commit seldom waits for it. If

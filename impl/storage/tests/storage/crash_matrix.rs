@@ -156,7 +156,7 @@ fn after_every_crash_the_log_is_a_prefix_with_all_that_was_acknowledged() {
         }
     }
     // The count is pinned so that a shrinking test matrix is noticed.
-    assert_eq!(images, 716, "images checked");
+    assert_eq!(images, 1196, "images checked");
 }
 
 #[test]

@@ -52,6 +52,49 @@ fn records_of_many_groups_and_segments_are_there_after_a_restart() {
 }
 
 #[test]
+fn nothing_is_acknowledged_that_a_restart_would_not_find() {
+    fn copy(from: &Path, to: &Path) {
+        std::fs::create_dir_all(to).unwrap();
+        for file in files_in(from) {
+            std::fs::copy(&file, to.join(file.file_name().unwrap())).unwrap();
+        }
+    }
+    let mishaps: [fn(&Path, &Path); 5] = [
+        |log, _| std::fs::remove_dir_all(log).unwrap(),
+        |log, _| std::fs::remove_file(log.join("000000000000.wal")).unwrap(),
+        |log, _| std::fs::rename(log, log.with_extension("moved")).unwrap(),
+        |log, old| {
+            std::fs::rename(log, log.with_extension("moved")).unwrap();
+            std::fs::rename(old, log).unwrap();
+        },
+        |log, old| copy(old, log),
+    ];
+    for mishap in mishaps {
+        let directory = tempfile::tempdir().unwrap();
+        let [log, old] = ["log", "old"].map(|it| directory.path().join(it));
+        let options = Options { owner: 1, segment_length: 64 << 10 };
+        let mut wal = Wal::create(&disk(&log), options).unwrap();
+        copy(&log, &old);
+        wal.append(0, b"before");
+        wal.commit().unwrap();
+        mishap(&log, &old);
+        wal.append(0, b"after");
+        let error = wal.commit().unwrap_err().to_string();
+        assert!(error.ends_with(" in use"), "{error}");
+    }
+}
+
+#[test]
+fn a_deleted_store_takes_no_flush() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = Store::open_on(&disk(directory.path()), StoreOptions::new(1 << 20, 1)).unwrap();
+    std::fs::remove_file(directory.path().join("store.btree")).unwrap();
+    store.set_record(b"name", Some(b"value"));
+    let error = store.flush().unwrap_err().to_string();
+    assert!(error.contains("was deleted, moved or replaced"), "{error}");
+}
+
+#[test]
 fn a_directory_serves_one_process_at_a_time() {
     let directory = tempfile::tempdir().unwrap();
     let first = disk(directory.path());

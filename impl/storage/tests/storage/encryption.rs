@@ -97,10 +97,10 @@ fn a_torn_group_is_cut_and_is_no_damage() {
 }
 
 #[test]
-fn any_changed_byte_of_an_earlier_group_is_damage() {
+fn any_changed_byte_of_an_acknowledged_group_is_damage() {
     let disk = SimulatedDisk::new();
     commit(&mut Wal::create(&keyed(&disk), OPTIONS).unwrap(), 2);
-    for byte in 4096..4096 + 2 * 640 {
+    for byte in [4096, 8192].into_iter().flat_map(|group| group..group + 2 * 640) {
         let copy = disk.copied();
         copy.flip(FIRST_SEGMENT, 8 * byte + byte % 8);
         assert!(matches!(records(&keyed(&copy)), Err(OpenError::Damaged(_))), "{byte}");

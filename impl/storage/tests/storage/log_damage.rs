@@ -40,12 +40,10 @@ fn segment(lsn: Lsn) -> (String, usize) {
 }
 
 #[test]
-fn every_flipped_byte_is_refused_or_cut_or_harmless() {
+fn every_flipped_byte_is_refused_or_harmless() {
     let (image, groups) = written();
     let all = groups.concat();
-    let last = groups.last().unwrap();
-    let without_last = groups[..groups.len() - 1].concat();
-    let (mut refused, mut cut, mut harmless) = (0, 0, 0);
+    let (mut refused, mut harmless) = (0, 0);
     let names: Vec<_> = image.clone().files_mut().keys().cloned().collect();
     for name in names {
         let length = image.clone().files_mut()[&name].len();
@@ -57,10 +55,6 @@ fn every_flipped_byte_is_refused_or_cut_or_harmless() {
                 file == name && (start..start + 40 + payload.len()).contains(&offset)
             });
             match (open(damaged), hit) {
-                (Ok(found), Some(hit)) if last.contains(hit) => {
-                    assert_eq!(found, without_last, "{name} {offset}: the last group is cut");
-                    cut += 1;
-                }
                 (Ok(found), None) => {
                     assert_eq!(found, all, "{name} {offset}: no record was hit");
                     harmless += 1;
@@ -77,13 +71,58 @@ fn every_flipped_byte_is_refused_or_cut_or_harmless() {
             }
         }
     }
-    assert!(refused > 1000 && cut > 200 && harmless > 1000, "{refused} {cut} {harmless}");
+    assert!(refused > 1200 && harmless > 1000, "{refused} {harmless}");
+}
+
+#[test]
+fn a_last_group_that_has_vanished_is_missed_after_a_power_loss() {
+    type Finish = fn(Wal, &SimulatedDisk);
+    let finishes: [Finish; 2] = [
+        |mut wal, _| wal.settle().unwrap(),
+        |_, disk| drop(Wal::open(&shared(disk.clone()), OPTIONS).unwrap()),
+    ];
+    for finish in finishes {
+        let disk = SimulatedDisk::new();
+        let mut wal = Wal::create(&shared(disk.clone()), OPTIONS).unwrap();
+        let (file, at) = segment(wal.append(2, b"acknowledged"));
+        wal.commit().unwrap();
+        finish(wal, &disk);
+        for mut image in disk.images() {
+            image.files_mut().get_mut(&file).unwrap()[at..].fill(0);
+            let error = open(image).unwrap_err().to_string();
+            assert!(error.ends_with("according to the file `receipt`, found zeros"), "{error}");
+        }
+    }
+}
+
+/// A release without receipts leaves none, or leaves an old one alone while it writes on.
+#[test]
+fn a_log_opens_whole_without_a_current_receipt() {
+    let (image, groups) = written();
+    let new = SimulatedDisk::new();
+    drop(Wal::create(&shared(new.clone()), OPTIONS).unwrap());
+    for receipt in [None, Some(Vec::new()), new.cached_image().files_mut().remove("receipt")] {
+        let mut image = image.clone();
+        image.files_mut().remove("receipt");
+        image.files_mut().extend(receipt.map(|it| ("receipt".to_owned(), it)));
+        assert_eq!(open(image).unwrap(), groups.concat());
+    }
+}
+
+#[test]
+fn a_later_group_shows_damage_without_a_receipt() {
+    let (mut image, groups) = written();
+    image.files_mut().remove("receipt");
+    let (file, at) = segment(groups[6][0].0);
+    image.files_mut().get_mut(&file).unwrap()[at + 100] ^= 1;
+    assert!(matches!(open(image), Err(OpenError::Damaged(_))));
 }
 
 #[test]
 fn a_missing_or_shortened_file_is_named() {
-    let (image, _) = written();
-    let names: Vec<_> = image.clone().files_mut().keys().cloned().collect();
+    let (mut image, _) = written();
+    image.files_mut().remove("receipt");
+    let names: Vec<_> = image.files_mut().keys().cloned().collect();
     assert_eq!(names.len(), 4, "identity and three segments: {names:?}");
     for name in &names {
         let mut damaged = image.clone();
@@ -135,6 +174,8 @@ fn a_segment_from_elsewhere_is_no_part_of_this_log() {
 #[test]
 fn a_whole_record_that_belongs_to_no_group_is_not_taken() {
     let (mut image, groups) = written();
+    // An interrupted commit leaves no receipt.
+    image.files_mut().remove("receipt");
     // Make the second record of the last group with two records look as if it were left over from
     // an older group.
     let (group, records) = groups.iter().enumerate().rfind(|(_, group)| group.len() > 1).unwrap();
@@ -248,7 +289,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_never_panic_and_a_log_that_opens_goes_on(
-        changes in prop::collection::vec((0..4_usize, change()), 1..6),
+        changes in prop::collection::vec((0..5_usize, change()), 1..6),
     ) {
         let (mut image, _) = written();
         let names: Vec<_> = image.files_mut().keys().cloned().collect();

@@ -130,7 +130,7 @@ fn after_every_crash_the_log_begins_where_it_may() {
         check(&disk.cached_image(), &run, &format!("process crash {point}"));
     }
     // The count is pinned so that a shrinking test matrix is noticed.
-    assert_eq!(images, 244, "images checked");
+    assert_eq!(images, 1460, "images checked");
 }
 
 #[test]
@@ -144,10 +144,10 @@ fn segments_are_used_again() {
         first = wal.trimmer().trim(lsn).unwrap();
     }
     assert_eq!(first, Lsn(19 * OPTIONS.segment_length + 4096), "two groups per segment");
-    // At most five files remain: the segment in use, the next segment, two spares and the identity
-    // file.
+    // At most six files remain: the segment in use, the next segment, two spares, the identity
+    // file and the receipt.
     let names = disk.list().unwrap();
-    assert!(names.len() <= 5, "{names:?}");
+    assert!(names.len() <= 6, "{names:?}");
     // The log reopens at the trimmed start, although the segments after the third were reused
     // without being zeroed.
     let (_, recovered) = Wal::open(&shared(&disk), OPTIONS).unwrap();
