@@ -1,7 +1,7 @@
 //! The models that a command line offers.
 
-use super::Further;
 use super::bounds::{Chosen, split_name};
+use super::further::{Further, Last, Outcome};
 use super::output::program;
 use crate::Tier;
 use crate::check::{AND, Family, Listed};
@@ -15,6 +15,7 @@ pub struct Catalog {
     models: Vec<(Tier, Box<dyn Listed>)>,
     pub(super) families: Vec<Family>,
     pub(super) further: Vec<Further>,
+    pub(super) last: Option<(&'static str, Last)>,
     pub(super) invocation: String,
     pub(super) has_server: bool,
     /// The file that pins each model's state count, relative to the root of the source tree.
@@ -33,7 +34,7 @@ impl Catalog {
         let is_under_cargo = std::env::var_os("CARGO_MANIFEST_DIR").is_some();
         let invocation = if is_under_cargo { "cargo run --".to_owned() } else { program() };
         let (models, families, further) = Default::default();
-        Self { models, families, further, invocation, has_server: false, pins: None }
+        Self { models, families, further, last: None, invocation, has_server: false, pins: None }
     }
 
     /// Adds a model to the tier that the model declares.
@@ -61,6 +62,16 @@ impl Catalog {
     pub fn with_further(mut self, checks: impl IntoIterator<Item = Further>) -> Self {
         self.further.extend(checks);
         self
+    }
+
+    /// Sets a check that has the last word when a whole tier or protocol holds. It gets the models that were checked, and
+    /// returns `None` if it does not apply.
+    pub fn with_last(
+        self,
+        name: &'static str,
+        check: impl Fn(&[&dyn Listed]) -> Option<Outcome> + 'static,
+    ) -> Self {
+        Self { last: Some((name, Box::new(check))), ..self }
     }
 
     /// Sets the command by which users start the program. Hints such as how to replay a trace begin with it.

@@ -142,7 +142,8 @@ impl Check {
             self.check_in_order(catalog, &models)?
         };
         let is_refuted = checked.iter().any(|it| verdict_name(it) == "violated");
-        let (further, mut not_run) = self.check_further(catalog, is_refuted)?;
+        let (mut further, mut not_run) = self.check_further(catalog, is_refuted)?;
+        further.extend(self.check_last(catalog, &checked, &further)?);
         if checked.len() < models.len() {
             not_run.push(counted(models.len() - checked.len(), "model"));
         }
@@ -216,6 +217,28 @@ impl Check {
             None => {}
         }
         Ok((outcomes, not_run))
+    }
+
+    /// Runs the catalog's last check, unless the user has named models or something has failed.
+    fn check_last(
+        &self,
+        catalog: &Catalog,
+        checked: &[Checked<'_>],
+        further: &[(&str, Outcome)],
+    ) -> Result<Option<(&'static str, Outcome)>> {
+        let verdicts =
+            checked.iter().map(verdict_name).chain(further.iter().map(|it| it.1.parts().0));
+        let applies = self.names.is_empty() && ["holds", "changed"].contains(&overall(verdicts).0);
+        let Some((name, check)) = catalog.last.as_ref().filter(|_| applies) else {
+            return Ok(None);
+        };
+        let Some(outcome) = check(&checked.iter().map(|it| &**it.model).collect::<Vec<_>>()) else {
+            return Ok(None);
+        };
+        if !self.json {
+            say(&outcome.describe(name))?;
+        }
+        Ok(Some((name, outcome)))
     }
 
     /// Describes the models that a check of one tier leaves to the others.

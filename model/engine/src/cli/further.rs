@@ -1,6 +1,7 @@
 //! The checks of a protocol that are no models, and the report of what a run left out.
 
 use super::verdicts::Checked;
+use crate::check::Listed;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,6 +16,9 @@ pub struct Further {
     pub run: Box<dyn Fn(usize) -> Outcome>,
 }
 
+/// A check of the models themselves, which gets those that have passed. It returns `None` if it does not apply.
+pub(super) type Last = Box<dyn Fn(&[&dyn Listed]) -> Option<Outcome>>;
+
 /// The result of a [`Further`] check, with an explanation for the user.
 pub enum Outcome {
     /// The check found nothing. The text says what it covered.
@@ -23,6 +27,8 @@ pub enum Outcome {
     Violated(String),
     /// The check found nothing, but did not cover what it should.
     Undecided(String),
+    /// The properties hold, but the models do not run some code that the verdict should be about.
+    Unreached(String),
 }
 
 impl Outcome {
@@ -32,6 +38,7 @@ impl Outcome {
             Self::Holds(text) => ("holds", text),
             Self::Violated(text) => ("violated", text),
             Self::Undecided(text) => ("undecided", text),
+            Self::Unreached(text) => ("unreached", text),
         }
     }
 

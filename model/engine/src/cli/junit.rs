@@ -20,7 +20,7 @@ fn further_case((name, outcome): &(&str, Outcome)) -> TestCase {
     let (verdict, text) = outcome.parts();
     let mut status = match outcome {
         Outcome::Holds(_) => TestCaseStatus::success(),
-        Outcome::Violated(_) | Outcome::Undecided(_) => {
+        Outcome::Violated(_) | Outcome::Undecided(_) | Outcome::Unreached(_) => {
             TestCaseStatus::non_success(NonSuccessKind::Failure)
         }
     };

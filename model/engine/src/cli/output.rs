@@ -12,8 +12,8 @@ pub const VIOLATED: u8 = 1;
 pub(crate) const UNUSABLE: u8 = 2;
 /// The search ran out of time or memory, or left something unchecked.
 pub const UNDECIDED: u8 = 3;
-/// Every property holds, but a model's state count differs from the pinned one.
-pub(crate) const CHANGED: u8 = 4;
+/// Every property holds, but a model's state count differs from the pinned one, or no model runs some changed code.
+pub const CHANGED: u8 = 4;
 /// The program is broken, or did not build.
 pub const BROKEN: u8 = 101;
 

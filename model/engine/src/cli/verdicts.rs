@@ -173,7 +173,7 @@ pub(super) fn is_as_expected(checked: &Checked) -> bool {
 }
 
 /// Returns the combined verdict for several models, and its exit code. A panic takes precedence,
-/// then a failure, then an undecided result, and finally a changed state count.
+/// then a failure, then an undecided result, and finally code that did not run and a changed state count.
 pub(super) fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'static str, u8) {
     let names: Vec<_> = verdicts.into_iter().collect();
     if names.contains(&"error") {
@@ -189,6 +189,8 @@ pub(super) fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'st
         ("undecided", UNDECIDED)
     } else if names.contains(&"cut") {
         ("cut", UNDECIDED)
+    } else if names.contains(&"unreached") {
+        ("unreached", CHANGED)
     } else if names.contains(&"changed") {
         ("changed", CHANGED)
     } else {
@@ -273,6 +275,7 @@ mod tests {
         assert_eq!(overall(["undecided", "holds"]), ("undecided", UNDECIDED));
         assert_eq!(overall(["changed", "cut"]), ("cut", UNDECIDED));
         assert_eq!(overall(["holds", "changed"]), ("changed", CHANGED));
+        assert_eq!(overall(["changed", "unreached"]), ("unreached", CHANGED));
         for failure in ["violated", "vacuous", "not exercised", "survived"] {
             assert_eq!(overall(["incomplete", failure, "changed"]), ("violated", VIOLATED));
         }

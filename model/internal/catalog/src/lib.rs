@@ -17,12 +17,14 @@
 //! | [`models`] | All models in one list, by tier. |
 //! | `source` | The source of the protocols, line by line. |
 //! | [`mutation`] | Mutation testing: builds the workspace with one rule broken. |
+//! | `coverage` | Finds the code of the protocols that no model runs. |
 #![forbid(unsafe_code)]
 #![cfg_attr(
     test,
     expect(dead_code, reason = "unit tests leave out the list of all models and the command line")
 )]
 
+mod coverage;
 pub mod mutation;
 pub mod protocols;
 mod source;

@@ -1,13 +1,16 @@
 //! `model`: checks the protocol models, replays counterexamples and runs mutation tests.
 
+mod coverage;
 mod generated;
 mod mutants;
 mod quorum;
 
 use crate::models;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
+use coverage::ChangedLines;
 use ringleader_engine::Tier;
+use ringleader_engine::check::Listed;
 use ringleader_engine::cli::{self, Catalog, output};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -29,14 +32,15 @@ use std::process::{Command, ExitCode};
   model random r5-t2-c2-x1 --steps 10000000
   model check textbook && model replay target/model/textbook.trace --html trace.html
   model explore even
+  model coverage --since HEAD~1
   model mutants ack-before-fsync
   model mutants --generate 300 --seed 1 --resume
   model quorum --copies 2
 
 Exit codes: 0 as expected, 1 a property is violated or not exercised (for mutants: one survived,
 or with --smallest a smaller model kills it), 2 bad arguments or input, 3 undecided or cut (the report
-says why), 4 every property holds but a pinned number of states has changed, 101 a build failed or a
-property panicked."
+says why), 4 every property holds but a pinned number of states has changed or no model runs a
+changed line, 101 a build failed or a property panicked."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -47,6 +51,9 @@ struct Arguments {
 enum Subcommands {
     #[command(flatten)]
     Shared(Box<cli::Command>),
+    /// List the lines and branches of the protocols that the quick tier does not run. Needs a source checkout and
+    /// llvm-tools.
+    Coverage(coverage::Coverage),
     /// Run mutation tests: break one rule at a time, and check that each mutant is killed. Needs a source checkout.
     Mutants(mutants::Mutants),
     /// Print the strongest guarantee of each (N, R, W) quorum: strict and sloppy, with and without read repair.
@@ -61,16 +68,32 @@ enum Subcommands {
 /// Runs the program `model`.
 #[must_use]
 pub fn model() -> ExitCode {
-    let command = Arguments::parse().command;
+    let matches = command_line().get_matches();
+    let command =
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command;
+    let check = matches.subcommand_matches("check");
+    let changed_lines = check.and_then(|it| ChangedLines::from_arg_matches(it).ok());
     if matches!(&command, Subcommands::Shared(it) if matches!(**it, cli::Command::Check(_) | cli::Command::Random(_)))
     {
         ask_for_huge_pages();
     }
     output::exit_code(match command {
-        Subcommands::Shared(command) => catalog().execute(*command),
+        Subcommands::Shared(command) => {
+            let judge = move |models: &[&dyn Listed]| changed_lines.as_ref()?.judge(models);
+            catalog().with_last("changed lines", judge).execute(*command)
+        }
+        Subcommands::Coverage(command) => command.run(),
         Subcommands::Mutants(command) => command.run(),
         Subcommands::Quorum(command) => command.run(),
-        Subcommands::Completions { shell } => output::completions(shell, Arguments::command()),
+        Subcommands::Completions { shell } => output::completions(shell, command_line()),
+    })
+}
+
+fn command_line() -> clap::Command {
+    // Adding options also replaces the command's description by that of the options.
+    Arguments::command().mut_subcommand("check", |check| {
+        let about = check.get_about().cloned().unwrap_or_default();
+        ChangedLines::augment_args(check).about(about)
     })
 }
 

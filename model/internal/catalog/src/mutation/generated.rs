@@ -17,7 +17,7 @@ const REPLICATION_FIRST: &[&str] = &["replication", "election"];
 
 /// The beginnings of paths within [`source::FOLDERS`], each with the protocols that judge its mutants, likeliest killer
 /// first. The first row that fits applies.
-const JUDGES: [(&str, &[&str]); 16] = [
+const JUDGES: [(&str, &[&str]); 15] = [
     ("group/election", ELECTION_FIRST),
     ("group/pre_vote", ELECTION_FIRST),
     ("group/lease", ELECTION_FIRST),
@@ -25,7 +25,6 @@ const JUDGES: [(&str, &[&str]); 16] = [
     ("group/transfer", ELECTION_FIRST),
     ("group/", REPLICATION_FIRST),
     ("quorum.rs", REPLICATION_FIRST),
-    ("keyspace/ring", &["dynamo"]),
     ("keyspace/", &["split"]),
     ("host/registry", &["split"]),
     ("host/peer_list", &["split"]),
@@ -36,13 +35,22 @@ const JUDGES: [(&str, &[&str]); 16] = [
     ("ids.rs", REPLICATION_FIRST),
 ];
 
-/// Parts of the paths and of the functions' names of code that serves only checks, or only prints.
-const NOT_THE_PROTOCOL: [&str; 7] = [
+/// Parts of the paths and of the functions' names of code that serves only checks or other protocols, or only prints.
+const NOT_THE_PROTOCOL: [&str; 16] = [
     "/symmetry.rs",
     "/invariant.rs",
+    "keyspace/ring.rs",
     "::rebase",
     "::reset_polls",
     "::reset_ids",
+    "::awaits_agreement",
+    "::awaits_confirmation",
+    "::awaits_copy",
+    "::awaits_stored",
+    "Peer::awaits",
+    "::configurations_after",
+    "::questions_asked",
+    "::retries_min",
     "MemoryStorage::",
     "::fmt",
 ];

@@ -14,6 +14,7 @@ mod schemata;
 mod scratch_workspace;
 mod switched;
 
+pub(crate) use scratch_workspace::{cargo, target_directory};
 pub use switched::SwitchedBuild;
 
 use anyhow::{Context, Result, bail, ensure};

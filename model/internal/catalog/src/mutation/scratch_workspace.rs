@@ -50,8 +50,7 @@ const PARTS: [&str; 11] = [
 impl ScratchWorkspace {
     /// Computes the paths of a workspace's copy, without writing anything.
     pub(super) fn of(root: &Path) -> Self {
-        let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-        Self::with_target(root, Path::new(&target))
+        Self::with_target(root, &target_directory(root))
     }
 
     /// Computes the paths of a copy under this target directory, which may be relative to `root`.
@@ -118,16 +117,11 @@ impl ScratchWorkspace {
 
     /// Returns a command that runs cargo in the copy.
     pub(super) fn cargo(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        // Some build scripts rerun when these variables change, which would recompile every crate
-        // that depends on them.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| describes_a_package(name)) {
-            command.env_remove(name);
-        }
+        let mut command = cargo(arguments);
         let target = self.directory.join("target");
         let intermediate = if self.manifests.is_empty() { &target } else { &self.checkout_target };
         command.env("CARGO_BUILD_BUILD_DIR", intermediate).env("CARGO_TARGET_DIR", &target);
-        command.args(arguments).current_dir(self.copy()).stdin(Stdio::null());
+        command.current_dir(self.copy());
         command
     }
 
@@ -172,6 +166,24 @@ impl Test {
         }
         arguments
     }
+}
+
+/// Returns the directory into which cargo builds a workspace.
+pub(crate) fn target_directory(root: &Path) -> PathBuf {
+    let target = root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    std::path::absolute(&target).unwrap_or(target)
+}
+
+/// Returns a command that runs cargo, even from a program that cargo has started.
+pub(crate) fn cargo(arguments: &[&str]) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    // Some build scripts rerun when these variables change, which would recompile every crate
+    // that depends on them.
+    for (name, _) in std::env::vars_os().filter(|(name, _)| describes_a_package(name)) {
+        command.env_remove(name);
+    }
+    command.args(arguments).stdin(Stdio::null());
+    command
 }
 
 fn describes_a_package(variable: &OsStr) -> bool {
