@@ -4,7 +4,8 @@
 use super::batch::run_seeds;
 use super::{HOLDS, VIOLATED, VOID};
 use crate::server::{
-    self, Allowance, EXEMPTIONS, Plan, Preset, Report, rare_events, rare_events_of_regions,
+    self, Allowance, EXEMPTIONS, Plan, Preset, Report, hint_for, rare_events,
+    rare_events_of_regions,
 };
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
@@ -25,6 +26,15 @@ const EXEMPTION: &str = "exemption: ";
 /// A batch with at least this many seeds must reach every rare event.
 const EVERY_EVENT_SEEDS: usize = 200;
 
+/// The most seeds that `--also` adds to a batch in search of the rare events that it has missed.
+const SPARE_SEEDS_MAX: usize = 200;
+
+/// The number of spare seeds that run before the missing events are determined again.
+const SPARE_SEEDS_AT_ONCE: usize = 4;
+
+/// The most plans that are drawn to find those seeds.
+const SEARCHED_PLANS_MAX: usize = 2_000;
+
 /// If a plan has more operations than this, the explanation of its run lists only the faults.
 const LISTED_OPERATIONS_MAX: usize = 30;
 
@@ -38,8 +48,8 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 20, value_name = "N")]
     seeds: u64,
     /// Extra seeds to run after the consecutive ones. With this option, even a small batch must
-    /// reach every rare event. To choose the seeds, run a large batch with `--json`, which names
-    /// the first seed that reached each event.
+    /// reach every rare event. If it misses some, up to 200 further seeds run until all are reached,
+    /// and those that helped are named.
     #[arg(long, value_name = "S,...", value_delimiter = ',', conflicts_with = "having")]
     also: Vec<u64>,
     /// Client operations in each run. A longer run has the same number of faults, spread further
@@ -157,6 +167,12 @@ fn required_events(preset: Preset) -> Vec<&'static str> {
     }
 }
 
+fn missing_events(preset: Preset, reports: &[(u64, Report)]) -> Vec<&'static str> {
+    let mut events = required_events(preset);
+    events.retain(|event| reports.iter().all(|it| !it.1.counts.contains_key(event)));
+    events
+}
+
 fn write_trace(path: &Path, json: &str) -> Result<()> {
     std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
 }
@@ -170,11 +186,58 @@ fn is_violated(report: &Report) -> bool {
 }
 
 impl Arguments {
-    /// Runs the chosen seeds, up to the first that fails unless `--keep-going` is given.
+    /// Runs the consecutive seeds and then those of `--also`.
     fn run_all(&self, preset: Preset) -> Result<Vec<(u64, Report)>> {
+        let mut ran = self.run_some(preset, self.seeds, &self.also)?;
+        ensure!(
+            !ran.is_empty() || !self.having.is_empty(),
+            "--recordings: each of these seeds has several regions"
+        );
+        ensure!(!ran.is_empty(), "--having: none of these seeds has {:?}", self.having);
+        if !self.also.is_empty() && self.operations >= OPERATIONS {
+            self.run_spare_seeds(preset, &mut ran)?;
+        }
+        Ok(ran)
+    }
+
+    /// Runs the seeds after the consecutive ones until no rare event is missing. Any change of the
+    /// server changes what a seed reaches, so chosen seeds lose events over time. An event that needs
+    /// a certain fault is looked for only in seeds that plan the fault.
+    fn run_spare_seeds(&self, preset: Preset, ran: &mut Vec<(u64, Report)>) -> Result<()> {
+        let mut unused = (self.seed + self.seeds..u64::MAX).filter(|it| !self.also.contains(it));
+        for _ in 0..SPARE_SEEDS_MAX / SPARE_SEEDS_AT_ONCE {
+            let mut missing = missing_events(preset, ran);
+            if missing.is_empty() || ran.iter().any(|it| is_violated(&it.1)) {
+                break;
+            }
+            let hints: Vec<_> = missing.iter().filter_map(|it| hint_for(it)).collect();
+            let suits = |seed: &u64| {
+                let summary = self.plan(*seed, preset).summary();
+                hints.is_empty() || hints.iter().any(|it| summary.contains(it))
+            };
+            let suitable = unused.by_ref().take(SEARCHED_PLANS_MAX).filter(suits);
+            let seeds: Vec<_> = suitable.take(SPARE_SEEDS_AT_ONCE).collect();
+            for (seed, report) in self.run_some(preset, 0, &seeds)? {
+                for event in missing.extract_if(.., |it| report.counts.contains_key(it)) {
+                    eprintln!("to save time, add --also {seed}, which reaches {event:?}");
+                }
+                ran.push((seed, report));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs this many consecutive seeds and then `others`, up to the first that fails unless
+    /// `--keep-going` is given.
+    fn run_some(
+        &self,
+        preset: Preset,
+        consecutive: u64,
+        others: &[u64],
+    ) -> Result<Vec<(u64, Report)>> {
         let run = |number: u64| -> Option<Result<(u64, Report)>> {
-            let further = number.checked_sub(self.seeds).and_then(|it| usize::try_from(it).ok());
-            let seed = further.map_or_else(|| self.seed + number, |at| self.also[at]);
+            let further = number.checked_sub(consecutive).and_then(|it| usize::try_from(it).ok());
+            let seed = further.map_or_else(|| self.seed + number, |at| others[at]);
             let mut plan = self.plan(seed, preset);
             let directory = self.recordings.as_ref().map(|it| it.join(format!("seed-{seed}")));
             if let Some(directory) = &directory {
@@ -199,15 +262,8 @@ impl Arguments {
             Some(Err(_)) => true,
             None => false,
         };
-        let count = self.seeds.saturating_add(self.also.len() as u64);
-        let all = run_seeds(0..count, self.threads, run, is_last);
-        let ran = all.into_iter().flatten().collect::<Result<Vec<_>>>()?;
-        ensure!(
-            !ran.is_empty() || !self.having.is_empty(),
-            "--recordings: each of these seeds has several regions"
-        );
-        ensure!(!ran.is_empty(), "--having: none of these seeds has {:?}", self.having);
-        Ok(ran)
+        let count = consecutive.saturating_add(others.len() as u64);
+        run_seeds(0..count, self.threads, run, is_last).into_iter().flatten().collect()
     }
 
     fn plan(&self, seed: u64, preset: Preset) -> Plan {
@@ -242,10 +298,7 @@ impl Arguments {
             && self.having.is_empty()
             && self.recordings.is_none();
         let must_reach_all = is_large || reports.len() as u64 > seeds;
-        let missing: Vec<_> = required_events(preset)
-            .into_iter()
-            .filter(|it| must_reach_all && !sum.counts.contains_key(it))
-            .collect();
+        let missing = if must_reach_all { missing_events(preset, &reports) } else { Vec::new() };
         let failed: Vec<_> = reports.iter().filter(|it| it.1.violation.is_some()).collect();
         let violated = failed.iter().find(|it| is_violated(&it.1)).map(|it| it.0);
         let is_shrunk = !self.log && self.recordings.is_none();

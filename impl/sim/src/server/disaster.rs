@@ -25,6 +25,13 @@ use std::rc::Rc;
 /// The operator abandons a node that cannot rejoin within this time.
 const REJOIN_MS_MAX: u64 = 8_000;
 
+/// How long an outdated majority runs without the nodes that remember more. It has elected its own
+/// leaders by then.
+const UNNOTICED_MS: u64 = 6_000;
+
+/// The event that an outdated majority has run by itself.
+pub(super) const SECOND_HISTORY: &str = "fault: old disks on a majority that runs alone";
+
 /// The longest time for which some disasters wait until the workload has finished replacing a
 /// table.
 const REPLACING_MS_MAX: u64 = 9_000;
@@ -64,7 +71,7 @@ pub(super) async fn strike(
     }
     let (mut random, mut struck) = (Random::new(planned.seed), world.nodes());
     let spared = if planned.fault == Fault::OldDisks {
-        random.pick(&[0, 0, 1])
+        random.pick(&[0, 1, (struck.len() - 1) / 2])
     } else {
         random.pick(&[1, 2, 3, 3, 3]).min(struck.len() - 2)
     };
@@ -172,6 +179,8 @@ impl Disaster<'_> {
     }
 
     /// Copies the disks one after another, and later restarts all their machines from the copies.
+    /// The other nodes are often cut off at first, so that the outdated majority begins a second
+    /// history before anyone notices what it has forgotten.
     async fn restore_disks(&mut self, spread_ms: u64, phase: Phase) -> Remains {
         // Whatever the first machine has applied by now will be on a majority of the copied disks.
         // In Dynamo mode, however, a single node may hold the only copy of a value.
@@ -188,7 +197,23 @@ impl Disaster<'_> {
             machine.order.take();
             machine.end(Ending::Kill, 100, Sequel::Restart);
         }
+        let mut spared = self.world.nodes();
+        spared.retain(|it| self.struck.iter().all(|old| old.number != it.number));
+        let pairs = spared.iter().flat_map(|a| self.struck.iter().map(|b| (a.number, b.number)));
+        let ways: Vec<_> = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
+        let is_unnoticed = !ways.is_empty() && self.random.below(3) > 0;
+        if is_unnoticed {
+            self.world.network.cut(&ways, true);
+        }
         self.rewind(phase).await;
+        if is_unnoticed {
+            self.world.record.count(SECOND_HISTORY);
+            self.world
+                .faults_until_ms
+                .update(|it| it.max(self.world.record.now_ms() + UNNOTICED_MS));
+            sleep_ms(UNNOTICED_MS).await;
+            self.world.network.cut(&ways, false);
+        }
         sleep_ms(REJOIN_MS_MAX).await;
         self.struck.retain(|it| {
             let files = FileSystem { disk: it.disk.borrow().clone(), configuration: String::new() };

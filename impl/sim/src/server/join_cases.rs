@@ -45,7 +45,7 @@ fn join(hosts: &[u8], port: u16) -> String {
 }
 
 fn node_settings(ip: IpAddr) -> String {
-    format!("peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"\nengine = \"btree\"")
+    format!("peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"")
 }
 
 fn join_by_name() -> String {

@@ -1,7 +1,7 @@
 //! Simulates the production server: whole nodes and routers, in one process and in virtual time.
 //!
 //! Each simulated process runs the real `ringleader serve`, `router` or `repair`, from its
-//! configuration file and its ports down to the B-tree. Only the services of the operating system
+//! configuration file and its ports down to the storage engine. Only the services of the operating system
 //! are replaced: the network, clocks, random numbers, disks, and the threads for blocking work.
 //! Virtual time comes from a paused tokio runtime.
 //!
@@ -36,7 +36,7 @@
 //! | `clock_cases` | scripted tests of machines that start with a wrong time |
 //! | `correction_cases` | scripted tests of nodes that restart or are cut off while the clocks are corrected |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
-//! | `read_cases` | scripted tests of eventual reads at a replica that lags |
+//! | `read_cases` | scripted tests of eventual reads at a replica that lags, and of strong reads after a pause |
 //! | `rollback_cases` | scripted tests of nodes that all start from old disks |
 //! | `stream_cases` | scripted tests of the retention of stream records, including under wrong clocks |
 
@@ -105,6 +105,7 @@ mod world;
 
 pub use exemptions::{Allowance, EXEMPTIONS};
 pub use plan::{Plan, Preset};
+pub(crate) use rare::hint_for;
 pub use rare::rare_events;
 pub(crate) use regions::events::rare_events_of_regions;
 

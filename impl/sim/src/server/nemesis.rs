@@ -33,6 +33,9 @@ const DAY_MS: u64 = 24 * HOUR_MS.unsigned_abs();
 /// The largest drift of a clock, which is within the bound that leases allow.
 const DRIFT_PPM: i64 = 90_000;
 
+/// The longest time until TCP sends again to a machine that has resumed from a pause.
+const BACKOFF_MS_MAX: u64 = 400;
+
 /// The time that a rolling restart gives each machine to stop and to start.
 const RESTART_GAP_MS: u64 = 500;
 
@@ -89,6 +92,7 @@ pub(super) async fn strike(
         fault,
         Fault::CrashInWrite
             | Fault::PowerLossInWrite
+            | Fault::Freeze
             | Fault::Overload
             | Fault::SlowDisk
             | Fault::HungDisk
@@ -152,6 +156,7 @@ impl Strike {
                 machine.paused_until.update(|it| it.max(until));
                 self.delay(0).await;
             }
+            Fault::Freeze => self.freeze(&others).await,
             Fault::SlowDisk => {
                 machine.slow_until.update(|it| it.max(until));
                 machine.slow_ms.set(self.random.pick(&[200, 200, 800, 3_000]));
@@ -349,6 +354,27 @@ impl Strike {
             }
             sleep_ms(STEADY_STEP_MS).await;
         }
+    }
+
+    /// Pauses the machine and its clocks. Its peers reach it again only a little after it has
+    /// resumed, because TCP has backed off. Its wall clock is corrected at that moment, and its
+    /// other clock never.
+    async fn freeze(&mut self, others: &[usize]) {
+        let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
+        let ways: Vec<_> = others.iter().map(|&it| (it, machine.number)).collect();
+        let skew_ms = || machine.clock.borrow().skew_ms(world.record.now_ms());
+        let (before_ms, tail_ms) = (skew_ms(), self.random.between(20, BACKOFF_MS_MAX));
+        let until = Instant::now() + Duration::from_millis(self.duration_ms);
+        machine.paused_until.update(|it| it.max(until));
+        world.note_step(self.duration_ms + tail_ms, false);
+        world.set_clock_rate(&machine, -1_000_000);
+        world.network.cut(&ways, true);
+        self.delay(tail_ms).await;
+        world.set_clock_rate(&machine, 0);
+        let lost_ms = before_ms - skew_ms();
+        sleep_ms(tail_ms).await;
+        world.network.cut(&ways, false);
+        machine.clock.borrow_mut().offset_ms += lost_ms;
     }
 
     async fn set_most_clocks(&mut self) {

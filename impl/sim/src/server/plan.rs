@@ -20,7 +20,8 @@ pub(super) use regions::{Action, REGION_MACHINES, REGION_NAMES, RegionFault, Reg
 use super::encryption::Keys;
 use crate::random::Random;
 use faults::{
-    plan_failpoints, plan_faults, plan_long_step, plan_old_disk, plan_resizing, plan_single_fault,
+    plan_failpoints, plan_faults, plan_freeze, plan_long_step, plan_old_disk, plan_resizing,
+    plan_single_fault,
 };
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
@@ -111,6 +112,8 @@ pub(super) struct Setup {
     pub(super) has_zones: bool,
     pub(super) home_groups: u32,
     pub(super) has_lease: bool,
+    /// Whether the nodes use the B-tree, and not the default engine. An encrypted store is always a B-tree.
+    pub(super) has_btree: bool,
     pub(super) admission: Option<&'static str>,
     pub(super) index_lag_ms: u64,
     pub(super) split_bytes: u64,
@@ -297,6 +300,7 @@ impl Plan {
         if !is_scripted && !profile.rewinds() {
             let resizing = plan_resizing(&plan.setup, &plan.faults, end_ms);
             plan.faults.extend(resizing);
+            plan.faults.extend(plan_freeze(&plan.setup, &plan.faults, end_ms));
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);
@@ -606,7 +610,8 @@ impl Setup {
             has_log_replica: random.below(6) == 0 && !kinds.contains(&Kind::Kv),
             has_zones: random.below(2) == 0,
             home_groups: random.pick(&[1, 1, 2]),
-            has_lease: random.below(4) > 0,
+            has_lease: random.below(4) == 0,
+            has_btree: Random::fork(seed, 52).below(8) == 0,
             admission: (preset == Preset::All && random.below(5) == 0).then(|| random.pick(&modes)),
             index_lag_ms: random.pick(&[0, 0, 0, 0, 0, 100]),
             split_bytes: match random.pick(&[0, 2, 3, 3, 4]) {

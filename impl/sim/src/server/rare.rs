@@ -72,6 +72,7 @@ const OTHERS: &[&str] = &[
     "schema: index deleted",
     "schema: scratch table",
     "schema: table created again",
+    "store: compactions",
     "store: fetches",
     "store: flushes",
     "stream: shards with a parent",
@@ -101,7 +102,7 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
     requests
         .chain(Fault::all().map(|it| it.1))
         .chain(Profile::EVENTS)
-        .chain([TWO_PROFILES, super::settings::EVENT])
+        .chain([TWO_PROFILES, super::settings::EVENT, super::disaster::SECOND_HISTORY])
         .chain(super::failpoints::EVENTS)
         .chain(LOGGED)
         .chain(super::consistency::EVENTS)
@@ -111,4 +112,25 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
         .chain([DELETED_ITEM_EVENT])
         .chain(OF_BACKUPS)
         .chain(super::encryption::EVENTS)
+}
+
+/// Returns the name of a fault that often leads to `event`, if one is known.
+pub(crate) fn hint_for(event: &str) -> Option<&'static str> {
+    let fault = match event {
+        "check: a full disk gets no replica" => Fault::SmallDisk,
+        "check: a write beside a hung disk" => Fault::HungDisk,
+        "exit: a clone is refused" => Fault::Clone,
+        "exit: damage" => Fault::DamagedLog,
+        "exit: disk failure" => Fault::DiskError,
+        "exit: forgotten data" => Fault::OldDisk,
+        "network: a large packet is lost" => Fault::PartialPartition,
+        "network: a stuck connection" => Fault::Reset,
+        "operator: finished drain" => Fault::Drain,
+        "operator: repair" => Fault::Repair,
+        "operator: recovery" => Fault::LostNodes,
+        super::disaster::SECOND_HISTORY => Fault::OldDisks,
+        _ if event.ends_with("after a disaster") => Fault::LostNodes,
+        _ => Fault::all().find(|it| it.1 == event)?.0,
+    };
+    Some(fault.name())
 }

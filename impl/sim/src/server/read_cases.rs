@@ -1,11 +1,16 @@
-//! Scripted tests of eventual reads through a router that reaches a lagging replica.
+//! Scripted tests of eventual reads through a router that reaches a lagging replica, and of strong
+//! reads at a leader that has paused.
 
 use super::cases::isolate;
 use super::machine::Role;
-use super::plan::FOUNDERS;
+use super::nemesis;
+use super::plan::{FOUNDERS, Fault, PlannedFault};
 use super::recovery_cases::{Case, run_with};
+use super::settle::each_replica;
 use super::world::{World, sleep_ms};
+use crate::random::Random;
 use serde_json::json;
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -82,4 +87,42 @@ fn a_lagging_replica_does_not_lead_a_router_to_the_partitions_of_a_deleted_table
         }
     };
     run_with(&[Role::Router], script, |setup| setup.home_groups = 1);
+}
+
+/// Pauses the leader with its clocks, and writes an item through another node. Returns whether a
+/// strong read that then waits at the old leader misses that item.
+async fn is_read_stale_after_a_pause(mut case: Case) -> bool {
+    let leads = |&at: &usize| {
+        each_replica(&case.machines[at], |group, it| group.is_home() && it.group().is_leader())
+            .contains(&true)
+    };
+    let leader = (0..FOUNDERS).find(leads).unwrap();
+    let request =
+        json!({ "TableName": "small", "Key": { "id": { "N": "2" } }, "ConsistentRead": true });
+    case.at = leader;
+    case.call("GetItem", &request).await;
+    // Switch off `LEASE-1`, which would end the run before a client sees anything.
+    case.world.raft.borrow_mut().is_suspended = true;
+    let (fault, duration_ms) = (Fault::Freeze, 8_000);
+    let planned = PlannedFault { at_ms: 0, trigger: None, fault, duration_ms, seed: 0 };
+    let resumes_ms = case.world.record.now_ms() + duration_ms;
+    let moment = (Random::new(0), Some(leader));
+    tokio::task::spawn_local(nemesis::strike(Rc::clone(&case.world), planned, moment));
+    sleep_ms(4_000).await;
+    case.at = (leader + 1) % FOUNDERS;
+    case.put("small", 2..3).await;
+    case.at = leader;
+    case.world.sleep_until_ms(resumes_ms - 100).await;
+    case.call("GetItem", &request).await.get("Item").is_none()
+}
+
+#[test]
+fn a_strong_read_after_a_pause_of_the_clocks_is_stale_only_with_leases() {
+    let script = |case: Case| async move {
+        let has_lease = case.world.setup.has_lease;
+        assert_eq!(is_read_stale_after_a_pause(case).await, has_lease);
+    };
+    for has_lease in [true, false] {
+        run_with(&[], script, |setup| (setup.has_lease, setup.home_groups) = (has_lease, 1));
+    }
 }

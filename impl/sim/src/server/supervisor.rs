@@ -14,7 +14,7 @@ use super::{encryption, identity, process};
 use ringleader::simulated::{self, Failure};
 use ringleader_node::system::{Files as _, Limit, files};
 use ringleader_storage::disk::{Disk as _, SimulatedDisk};
-use ringleader_storage::store::{BTREE_FILE, ENCRYPTED_FILE};
+use ringleader_storage::store::{BTREE_FILE, ENCRYPTED_FILE, LSM_DIRECTORY};
 use ringleader_storage::wal::BLOCK_LENGTH;
 use std::path::Path;
 use std::rc::Rc;
@@ -203,11 +203,12 @@ impl Supervisor {
             return lines.join("\n");
         }
         lines.push(format!(
-            "peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"\nengine = \"btree\"\n\
+            "peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"\n\
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = {KV_GRACE_SECONDS}\nkv_abandon_after = 8"
         ));
-        lines.push(format!("lease = {}", setup.has_lease));
+        lines.extend(setup.has_btree.then(|| "engine = \"btree\"".to_owned()));
+        lines.extend(setup.has_lease.then(|| "lease = true".to_owned()));
         lines.push(format!("exact_count_items = {}", setup.exact_count_items));
         // A JSON string is also a valid TOML string.
         let flight_dir =
@@ -318,7 +319,8 @@ impl Supervisor {
             }
             Failure::Configuration(_)
                 if let Some((path, _)) = text.split_once(" holds an earlier store that is not")
-                    && !path.ends_with(BTREE_FILE) =>
+                    && !path.ends_with(BTREE_FILE)
+                    && !path.ends_with(LSM_DIRECTORY) =>
             {
                 record.count("operator: deletion of an unencrypted store");
                 // Ignore errors. If the removal fails, the node refuses to start again, and the
@@ -405,9 +407,8 @@ impl Supervisor {
             }
             Sequel::DamageStore => {
                 machine.may_be_damaged.set(true);
-                world
-                    .record
-                    .add(Fault::DamagedStore.name(), self.damage_store(&disk).is_some().into());
+                let damaged = self.damage_lsm(&disk).or_else(|| self.damage_btree(&disk));
+                world.record.add(Fault::DamagedStore.name(), damaged.is_some().into());
             }
             Sequel::RestoreDisk => {
                 machine.disk.replace(machine.old_disk.take());
@@ -448,9 +449,21 @@ impl Supervisor {
         Some(())
     }
 
-    /// Flips bits in the store's file. Most of the file is unused, so only nonzero bytes are
+    /// Flips bits in a file of the LSM tree. The choice must not depend on the file's content, which
+    /// includes the real time of its creation.
+    fn damage_lsm(&self, disk: &SimulatedDisk) -> Option<()> {
+        let (prefix, mut names) = (format!("{DATA}/{LSM_DIRECTORY}/"), disk.list().ok()?);
+        names.retain(|it| it.starts_with(&prefix) && *it != prefix);
+        let mut random = self.machine.random.borrow_mut();
+        let name = names.get(random.index(names.len().max(1)))?;
+        let length = self.files().length(Path::new(name)).filter(|&it| it > 0)?;
+        (0..random.pick(&[1, 8])).for_each(|_| disk.flip(name, random.below(8 * length)));
+        Some(())
+    }
+
+    /// Flips bits in the B-tree's file. Most of the file is unused, so only nonzero bytes are
     /// chosen.
-    fn damage_store(&self, disk: &SimulatedDisk) -> Option<()> {
+    fn damage_btree(&self, disk: &SimulatedDisk) -> Option<()> {
         let names = [BTREE_FILE, ENCRYPTED_FILE].map(|it| format!("{DATA}/{it}"));
         let name = names.into_iter().find(|it| disk.open(it).is_ok())?;
         let bytes = self.files().read(Path::new(&name)).ok()?;

@@ -282,6 +282,7 @@ impl World {
     pub(super) fn count_store(&self, machine: &Machine) {
         if let Some(stats) = machine.node().and_then(|node| node.store().map(Store::stats)) {
             self.record.add("store: flushes", stats.flushes);
+            self.record.add("store: compactions", stats.compactions);
             self.record.add("store: fetches", stats.fetches);
             self.record.add("store: scrubs", stats.scrubs);
         }

@@ -30,8 +30,7 @@ impl Volume {
         Self { directory: directory.into(), faults: None, simulated: None }
     }
 
-    /// Makes the volume report the size and free space of a simulated disk. The LSM tree cannot use
-    /// such a volume.
+    /// Puts the volume on a simulated disk, whose size and free space it then reports.
     #[must_use]
     pub fn on(self, disk: SimulatedDisk) -> Self {
         Self { simulated: Some(disk), ..self }
@@ -48,6 +47,11 @@ impl Volume {
     #[must_use]
     pub(crate) fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Returns the simulated disk that holds the volume, if there is one.
+    pub(crate) fn simulated(&self) -> Option<&SimulatedDisk> {
+        self.simulated.as_ref()
     }
 
     /// Measures the size and the free space of the file system.
@@ -78,10 +82,11 @@ impl Volume {
 
     /// Injects the configured write and sync faults before a commit.
     pub(crate) fn before_commit(&self) -> io::Result<()> {
-        let Some(faults) = &self.faults else { return Ok(()) };
-        if self.capacity().is_some() && self.space()?.free_bytes == 0 {
+        let has_limit = self.simulated.is_some() || self.capacity().is_some();
+        if has_limit && self.space()?.free_bytes == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
+        let Some(faults) = &self.faults else { return Ok(()) };
         faults.before_write().and_then(|()| faults.before_sync())
     }
 }

@@ -72,7 +72,7 @@ pub use view::View;
 use self::backend::btree::BTree;
 use self::backend::flat::Flat;
 #[cfg(feature = "lsm")]
-use self::backend::lsm::{self, Lsm};
+use self::backend::lsm::{self, Lsm, MirroredLsm};
 use self::backend::{Backend, Checkpoint, Shape, Write};
 use self::catalog::{CATALOG_SPACE, Catalog};
 use self::error::{Result, guarded};
@@ -184,13 +184,17 @@ impl Store {
         Self::open_lsm_on(Volume::new(parent), options)
     }
 
-    /// Opens an LSM store like [`Store::open_lsm`], in the directory of a volume, which may have
-    /// injected faults.
+    /// Opens an LSM store like [`Store::open_lsm`], in the directory of a volume, which may be
+    /// simulated or have injected faults.
     ///
     /// # Errors
     /// The same as for [`Store::open_lsm`].
     #[cfg(feature = "lsm")]
     pub fn open_lsm_on(volume: Volume, options: StoreOptions) -> Result<Self> {
+        if let Some(disk) = volume.simulated() {
+            let place = (disk, volume.directory());
+            return Self::open(options, |initial| MirroredLsm::open(place, &options, initial));
+        }
         Self::open(options, |initial| Lsm::open(volume, &options, initial))
     }
 

@@ -19,6 +19,8 @@ pub(in crate::server) enum Fault {
     Reset,
     Corruption,
     Pause,
+    /// A node's machine pauses together with its clocks, as a hypervisor may make it do.
+    Freeze,
     Overload,
     Drift,
     ClockStep,
@@ -129,7 +131,8 @@ impl Fault {
     ];
 
     /// The faults that occur at most once in a run.
-    const SINGLE: [(Self, &'static str); 18] = [
+    const SINGLE: [(Self, &'static str); 19] = [
+        (Self::Freeze, "fault: pause with the clocks"),
         (Self::SteadyFailpoints, "fault: steady failpoints of inner calls"),
         (Self::RollingRestart, "fault: rolling restart"),
         (Self::SmallDisk, "fault: new node with a small disk"),
@@ -377,6 +380,25 @@ pub(super) fn plan_long_step(setup: &Setup, end_ms: u64) -> Option<PlannedFault>
         trigger: None,
         fault: Fault::ClockStep,
         duration_ms: 3_000,
+        seed: random.draw(),
+    })
+}
+
+/// Plans, for half of the seeds, that a leader pauses with its clocks for longer than an election
+/// takes. Leases rely on clocks that keep running, so seeds with leases are spared. So are those
+/// with an old disk, which only a running peer can detect.
+pub(super) fn plan_freeze(
+    setup: &Setup,
+    others: &[PlannedFault],
+    end_ms: u64,
+) -> Option<PlannedFault> {
+    let random = &mut Random::fork(setup.seed, 86);
+    let is_spared = setup.has_lease || others.iter().any(|it| it.fault == Fault::OldDisk);
+    (random.below(2) == 0 && !is_spared).then(|| PlannedFault {
+        at_ms: random.between(end_ms / 4, end_ms / 2).max(FIRST_OPERATION_MS),
+        trigger: Some("entry: request"),
+        fault: Fault::Freeze,
+        duration_ms: random.pick(&[900, 3_000]),
         seed: random.draw(),
     })
 }

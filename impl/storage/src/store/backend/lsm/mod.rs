@@ -13,6 +13,7 @@ mod compact;
 mod files;
 mod long;
 mod merge;
+mod mirror;
 mod pacer;
 mod reclaim;
 mod scrub;
@@ -35,6 +36,7 @@ use lsm_tree::{
 
 use self::behind::WriteBehind;
 use self::compact::Postponed;
+pub(in crate::store) use self::mirror::MirroredLsm;
 use self::pacer::{Pacer, PacingFilter, STEP_BYTES};
 use self::reclaim::Reclaimer;
 use self::scrub::Scrub;

@@ -60,8 +60,12 @@ impl Pacer {
         *self.stretch.lock().expect("nothing panics under this lock") = (Instant::now(), is_paced);
     }
 
-    /// Pauses in proportion to the time worked since the last pause.
+    /// Pauses in proportion to the time worked since the last pause. Does nothing on a simulated
+    /// disk, because a simulation must not depend on the real time.
     pub(super) fn pause(&self) {
+        if self.volume.simulated().is_some() {
+            return;
+        }
         let (begun, is_paced) = *self.stretch.lock().expect("nothing panics under this lock");
         let (worked, paused) = (begun.elapsed(), Instant::now());
         let pause = worked * (100 - self.percent) / self.percent;
