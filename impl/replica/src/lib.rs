@@ -37,6 +37,7 @@
 //! | `action`, `state` | events and actions; the state machine trait |
 //! | [`host`] | runs all replicas of a node over one log, one store and one timer queue |
 //! | `apply` | applies entries and answers reads, without waiting for a disk |
+//! | `read_batch` | lets one round of confirmations serve all strong reads that have arrived |
 //! | `relocation` | copies an idle replica's records to the end of the shared log |
 //! | `checkpoint_interval` | decides when a checkpoint is due |
 //! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
@@ -66,6 +67,7 @@ mod layout;
 pub mod limits;
 mod log_batch;
 mod outbox;
+mod read_batch;
 mod recovery;
 mod relocation;
 pub mod repair;

@@ -11,6 +11,7 @@ use crate::limits::{
 };
 use crate::log_batch::{Extent, LogBatch};
 use crate::outbox::Outbox;
+use crate::read_batch::ReadBatches;
 use crate::recovery::{FoundLog, OnDisk, RecoverError, fold};
 use crate::relocation::LastCopy;
 use crate::snapshots::Snapshots;
@@ -108,6 +109,7 @@ pub struct Replica<S: ReplicatedState> {
     /// The request to answer when each entry is applied. Invariant: all indexes are above
     /// `applied`.
     pub(crate) answers: BTreeMap<LogIndex, RequestId>,
+    pub(crate) read_batches: ReadBatches,
     /// Reads that wait for an entry to be applied.
     pub(crate) reads: BTreeMap<LogIndex, Vec<RequestId>>,
     /// Reads whose read index has been applied, oldest first. They may be answered from any later
@@ -190,6 +192,7 @@ impl<S: ReplicatedState> Replica<S> {
             writes_length: 0,
             pause: WritePause::new(config),
             answers: BTreeMap::new(),
+            read_batches: ReadBatches::default(),
             reads: BTreeMap::new(),
             ready_reads: VecDeque::new(),
             applying: Applying::default(),
@@ -221,7 +224,7 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Handles one event. The driver may pass any number of events before it calls
     /// [`Replica::take_actions`]. Consecutive writes are batched into one input of the Raft
-    /// machine.
+    /// machine, and so are the strong reads that need a round of confirmations.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -261,7 +264,7 @@ impl<S: ReplicatedState> Replica<S> {
             Event::Receive { from, message } => self.feed(now, Input::Receive { from, message }),
             Event::Write { id, command } => self.write(now, id, command),
             Event::Read { id, query } => {
-                self.request(now, id, Asked::Read { query }, Request::Read)
+                self.open(id, Asked::Read { query }).map_or(Ok(()), |id| self.batch_read(now, id))
             }
             Event::ReadEventual { id, query } => {
                 // A log replica redirects to the leader.
@@ -370,6 +373,7 @@ impl<S: ReplicatedState> Replica<S> {
     /// When the state machine's storage fails. The replica must not be used any more.
     pub fn take_actions(&mut self, now: Tick, actions: &mut Vec<Action>) -> Result<(), StateError> {
         self.flush_writes(now)?;
+        self.flush_reads(now)?;
         if self.log_batch.is_empty() && self.outbox.is_empty() {
             actions.append(&mut self.actions);
             return Ok(());
@@ -623,20 +627,18 @@ impl<S: ReplicatedState> Replica<S> {
     }
 
     fn release(&mut self, held: Held) {
-        match held {
-            Held::Send { to, message } => self.outbox.push(to, message),
-            Held::Answer { id, answer: Answer::Unknown } => self.reply(id, Outcome::Unknown),
-            Held::Answer { id, answer: Answer::NotLeader { leader } } => {
-                self.reply(id, Outcome::NotLeader { leader });
-            }
-            Held::Answer { id, answer: Answer::GivesWay } => self.reply(id, Outcome::GivesWay),
-            Held::Answer { id, answer: Answer::Refused } => {
-                self.reply(id, Outcome::Refused(Refusal::NoTransfer));
-            }
-            Held::Answer { id, answer: Answer::ChangeRefused(why) } => {
-                self.reply(id, Outcome::Refused(Refusal::Change(why)));
-            }
-        }
+        let (id, answer) = match held {
+            Held::Send { to, message } => return self.outbox.push(to, message),
+            Held::Answer { id, answer } => (id, answer),
+        };
+        let outcome = match answer {
+            Answer::Unknown => Outcome::Unknown,
+            Answer::NotLeader { leader } => Outcome::NotLeader { leader },
+            Answer::GivesWay => Outcome::GivesWay,
+            Answer::Refused => Outcome::Refused(Refusal::NoTransfer),
+            Answer::ChangeRefused(why) => Outcome::Refused(Refusal::Change(why)),
+        };
+        self.read_batches.take(id).for_each(|id| self.reply(id, outcome.clone()));
     }
 
     fn on_ask(&mut self, ask: Ask<Command>) -> Result<(), StateError> {
@@ -646,7 +648,9 @@ impl<S: ReplicatedState> Replica<S> {
                 let before = self.answers.insert(index, id);
                 assert!(before.is_none(), "entry {} answers two requests", index.0);
             }
-            Ask::ReadReady { id, index } => self.reads.entry(index).or_default().push(id),
+            Ask::ReadReady { id, index } => {
+                self.reads.entry(index).or_default().extend(self.read_batches.take(id));
+            }
             Ask::SendRange { to, term, prev, last, commit } => {
                 self.send_stored(to, term, (prev, last), commit);
             }
@@ -729,6 +733,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.halted = Some(invariant);
         self.held.clear();
         self.answers.clear();
+        self.read_batches = ReadBatches::default();
         self.reads.clear();
         self.ready_reads.clear();
         self.applying.waiting_reads.clear();

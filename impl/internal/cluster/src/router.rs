@@ -14,6 +14,7 @@
 //! | `encoding`, `size` | the encoding of commands and reads, and estimates of their size |
 //! | `retry` | waiting between attempts |
 //! | `write`, `read` | sending requests, and updating the cache from the answers |
+//! | `get` | a strong read of one item that needs no task |
 //! | `monotonic` | eventually consistent reads that do not go back in time |
 //! | `tracking` | reads under a session token |
 //! | `schema` | fetching a table's schema when the cached one may be too stale |
@@ -22,6 +23,7 @@
 
 pub mod directory;
 pub mod encoding;
+mod get;
 mod home;
 mod link;
 mod map;
@@ -38,6 +40,7 @@ mod tracking;
 mod walk;
 mod write;
 
+pub use get::SentGet;
 pub(crate) use home::place;
 pub use read::Consistency;
 pub use retry::Retries;

@@ -1,8 +1,8 @@
 //! Carries a parsed API call to the protocol thread, and its output back to the front-end thread.
 //!
-//! A call usually runs in its own task on the protocol thread. Reads that are answered from memory
-//! and short single-item writes run without a task. A task's state takes kilobytes, which would be
-//! evicted from the CPU cache by the time a write commits.
+//! A call usually runs in its own task on the protocol thread. Most calls on a single item
+//! run without a task. A task's state takes kilobytes, which would be evicted from the CPU cache by
+//! the time a write commits or a majority has confirmed a read.
 
 use super::front::{Back, Front, Way};
 use super::output::{Content, Output};
@@ -12,7 +12,9 @@ use futures_util::future::{Either, LocalBoxFuture};
 use hyper::header::HeaderValue;
 use ringleader_access::{Caller, Requester, Verdict};
 use ringleader_api::{ApiError, Call};
-use ringleader_cluster::router::{Sent, Settled};
+use ringleader_cluster::router::{Sent, SentGet, Settled};
+use ringleader_cluster::service::Stored;
+use ringleader_item::PackedItem;
 use ringleader_node::{Outcome, Pipe};
 use ringleader_system::task::spawn;
 use std::cell::RefCell;
@@ -62,43 +64,48 @@ struct Reply {
     client: Arc<Client>,
 }
 
-/// The pending writes of one front-end thread that have no task. Their number is bounded by the
+/// The pending calls of one front-end thread that have no task. Their number is bounded by the
 /// limit on connections.
-pub(super) struct Writes {
+pub(super) struct PipedCalls {
     pipe: Pipe,
-    /// The pending writes, indexed by their numbers in the pipe.
-    open: RefCell<Vec<Option<Write>>>,
+    /// The pending calls, indexed by their numbers in the pipe.
+    open: RefCell<Vec<Option<PipedCall>>>,
     free: RefCell<Vec<usize>>,
 }
 
-struct Write {
-    sent: Sent,
+struct PipedCall {
+    asked: Asked,
     reply: Reply,
     verdict: Option<Verdict>,
 }
 
-impl Default for Writes {
+enum Asked {
+    Write(Sent),
+    Get(SentGet),
+}
+
+impl Default for PipedCalls {
     fn default() -> Self {
         Self { pipe: Pipe::into(&[]), open: RefCell::default(), free: RefCell::default() }
     }
 }
 
-impl Writes {
-    fn insert(&self, write: Write) -> u64 {
+impl PipedCalls {
+    fn insert(&self, call: PipedCall) -> u64 {
         let mut open = self.open.borrow_mut();
         let number = self.free.borrow_mut().pop().unwrap_or_else(|| {
             open.push(None);
             open.len() - 1
         });
-        debug_assert!(open[number].is_none(), "two pending writes have the same number");
-        open[number] = Some(write);
+        debug_assert!(open[number].is_none(), "two pending calls have the same number");
+        open[number] = Some(call);
         number as u64
     }
 
-    fn remove(&self, number: u64) -> Write {
+    fn remove(&self, number: u64) -> PipedCall {
         let number = usize::try_from(number).expect("it was an index");
         self.free.borrow_mut().push(number);
-        self.open.borrow_mut()[number].take().expect("a write ends once")
+        self.open.borrow_mut()[number].take().expect("a call ends once")
     }
 }
 
@@ -173,8 +180,9 @@ impl Back {
                 self.reply(reply, Answered::new(output, caller.verdict.take()));
             }
             Begun::Encoded(sent) => {
-                self.send(Write { sent, reply, verdict: caller.verdict.take() });
+                self.send_write(sent, reply, caller.verdict.take());
             }
+            Begun::Queried(sent) => self.send_get(sent, reply, caller.verdict.take()),
             begun @ (Begun::Refused(_) | Begun::Authorized(_) | Begun::Unchecked(_)) => {
                 self.spawn(async move |back| {
                     let answered = back.server.answer(begun, caller, headers, &reply.client).await;
@@ -184,35 +192,60 @@ impl Back {
         }
     }
 
-    fn send(self: &Rc<Self>, write: Write) {
-        let (handle, entry) = (write.sent.handle(), write.sent.entry.clone());
-        let number = self.writes.insert(write);
-        if let Err(entry) = self.writes.pipe.try_write_to(&handle, number, entry) {
-            self.spawn(async move |back| back.writes.pipe.write_to(&handle, number, entry).await);
+    fn send_write(self: &Rc<Self>, sent: Sent, reply: Reply, verdict: Option<Verdict>) {
+        let (handle, entry) = (sent.handle(), sent.entry.clone());
+        let number = self.piped.insert(PipedCall { asked: Asked::Write(sent), reply, verdict });
+        if let Err(entry) = self.piped.pipe.try_write_to(&handle, number, entry) {
+            self.spawn(async move |back| back.piped.pipe.write_to(&handle, number, entry).await);
         }
     }
 
-    /// Answers each write as it completes. Never returns.
-    pub(super) async fn finish_writes(self: &Rc<Self>) {
+    fn send_get(self: &Rc<Self>, sent: SentGet, reply: Reply, verdict: Option<Verdict>) {
+        let (handle, query) = (sent.handle(), sent.query.clone());
+        let number = self.piped.insert(PipedCall { asked: Asked::Get(sent), reply, verdict });
+        if let Err(query) = self.piped.pipe.try_read_from(&handle, number, query) {
+            let back = Rc::clone(self);
+            spawn(async move {
+                let outcome = handle.read(query).await;
+                back.finish(back.piped.remove(number), outcome);
+            });
+        }
+    }
+
+    /// Answers each piped call as it completes. Never returns.
+    pub(super) async fn finish_piped(self: &Rc<Self>) {
         let mut ended = Vec::new();
         loop {
-            self.writes.pipe.some_ended().await;
-            self.writes.pipe.take_ended(&mut ended);
+            self.piped.pipe.some_ended().await;
+            self.piped.pipe.take_ended(&mut ended);
             for (number, outcome) in ended.drain(..) {
-                self.finish(self.writes.remove(number), outcome);
+                self.finish(self.piped.remove(number), outcome);
             }
         }
     }
 
-    fn finish(self: &Rc<Self>, Write { sent, reply, verdict }: Write, outcome: Outcome) {
-        match self.server.service.router.settle(outcome) {
-            Settled::Done(answer) => {
-                self.reply(reply, Answered::new(Output::of_write(answer), verdict));
-            }
-            Settled::Open(outcome) => self.spawn(async move |back| {
-                let answer = back.server.service.router.finish_item(sent, outcome).await;
-                back.reply(reply, Answered::new(Output::of_write(answer), verdict));
-            }),
+    fn finish(self: &Rc<Self>, PipedCall { asked, reply, verdict }: PipedCall, outcome: Outcome) {
+        let router = &self.server.service.router;
+        match asked {
+            Asked::Write(sent) => match router.settle(outcome) {
+                Settled::Done(answer) => {
+                    self.reply(reply, Answered::new(Output::of_write(answer), verdict));
+                }
+                Settled::Open(outcome) => self.spawn(async move |back| {
+                    let answer = back.server.service.router.finish_item(sent, outcome).await;
+                    back.reply(reply, Answered::new(Output::of_write(answer), verdict));
+                }),
+            },
+            Asked::Get(sent) => match router.settle_get(outcome) {
+                Ok(item) => {
+                    let content = Content::Stored(Stored(item.map(PackedItem::into_bytes)));
+                    self.reply(reply, Answered::new(Ok(content.into()), verdict));
+                }
+                Err(outcome) => self.spawn(async move |back| {
+                    let item = back.server.service.router.finish_get(sent, outcome).await;
+                    back.reply(reply, Answered::new(item.map(Output::of_get), verdict));
+                }),
+            },
         }
     }
 

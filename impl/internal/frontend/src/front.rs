@@ -2,7 +2,7 @@
 //! front-end thread has one `Front`. If there are no front-end threads, the protocol thread runs
 //! the same code and calls the server directly.
 
-use super::calls::Writes;
+use super::calls::PipedCalls;
 use super::relay::Outbox;
 use super::state::{Client, Server, Shared};
 use hyper::http::request::Parts;
@@ -37,7 +37,7 @@ pub(super) enum Way {
 pub(super) struct Back {
     pub(super) server: Rc<Server>,
     pub(super) outbox: Outbox<Job<Front>>,
-    pub(super) writes: Writes,
+    pub(super) piped: PipedCalls,
 }
 
 impl Front {

@@ -382,7 +382,7 @@ impl<'a> Conversation<'a> {
                 self.pipe.write_to(&sent.handle(), self.last, sent.entry.clone()).await;
                 self.open.insert(self.last, Open { sent: Some(sent), ..open });
             }
-            begun @ (Begun::Authorized(_) | Begun::Unchecked(_)) => {
+            begun @ (Begun::Queried(_) | Begun::Authorized(_) | Begun::Unchecked(_)) => {
                 let (server, ends) = (Rc::clone(self.server), self.client.ends);
                 let caller = take_caller(shared);
                 self.open.insert(self.last, open);

@@ -5,6 +5,7 @@ use ringleader_api::answer::encode_stored;
 use ringleader_api::{ApiAnswer, ApiError, ErrorKind, Written};
 use ringleader_cluster::router::size;
 use ringleader_cluster::service::{self, Stored};
+use ringleader_item::PackedItem;
 use ringleader_system::workers;
 use ringleader_table::request;
 
@@ -31,6 +32,11 @@ impl From<Content> for Output {
 }
 
 impl Output {
+    /// Converts the result of a read of one whole item to an output.
+    pub(super) fn of_get(item: Option<PackedItem>) -> Self {
+        Content::from(ApiAnswer::GetItem { item, consumed: None }).into()
+    }
+
     /// Converts the result of a put, an update or a delete to an output. All three have the same
     /// JSON form.
     pub(super) fn of_write(

@@ -6,7 +6,7 @@
 //! The native protocol stays on the protocol thread, apart from its TLS. Its requests arrive in
 //! batches, and handling them costs less than handing them to another thread.
 
-use super::calls::Writes;
+use super::calls::PipedCalls;
 use super::front::{Back, Front, Job, Way};
 use super::native;
 use super::relay::{Inbox, Outbox, exchange, relay};
@@ -59,13 +59,13 @@ impl Threads {
                 break;
             }
             let back =
-                Rc::new(Back { server: Rc::clone(server), outbox, writes: Writes::default() });
+                Rc::new(Back { server: Rc::clone(server), outbox, piped: PipedCalls::default() });
             others.push(Rc::clone(&back));
             relays.spawn_local::<LocalBoxFuture<()>>(Box::pin(async move {
                 let exchanging = async {
                     tokio::select! {
                         biased;
-                        () = back.finish_writes() => {}
+                        () = back.finish_piped() => {}
                         () = exchange(&back.outbox, inbox, |job| job(&back)) => {}
                     }
                 };

@@ -10,8 +10,8 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::rc::Rc;
 use tokio::sync::mpsc;
 
-/// Sends many concurrent writes to the replicas of one node. Outcomes are collected in batches, in
-/// the order in which the writes complete.
+/// Sends many concurrent writes or strong reads to the replicas of one node. Outcomes are collected in batches, in
+/// the order in which the requests complete.
 #[derive(Debug)]
 pub struct Pipe {
     routes: Vec<Route>,
@@ -46,14 +46,28 @@ impl Pipe {
     /// Returns the command if the node cannot accept it now. In that case, no outcome is reported
     /// for `number`.
     pub fn try_write_to(&self, to: &Handle, number: u64, command: Command) -> Result<(), Command> {
-        self.try_send(&to.route, number, command)
+        self.try_send(&to.route, Asked::Write, number, command)
     }
 
-    fn try_send(&self, route: &Route, number: u64, command: Command) -> Result<(), Command> {
+    /// Like [`Pipe::try_write_to`], but runs a query as [`Handle::read`] does.
+    ///
+    /// # Errors
+    /// The same as for [`Pipe::try_write_to`].
+    pub fn try_read_from(&self, from: &Handle, number: u64, query: Command) -> Result<(), Command> {
+        self.try_send(&from.route, Asked::Read, number, query)
+    }
+
+    fn try_send(
+        &self,
+        route: &Route,
+        asked: Asked,
+        number: u64,
+        command: Command,
+    ) -> Result<(), Command> {
         match route.inputs.try_reserve() {
             Ok(room) if command.len() <= COMMAND_LENGTH_MAX => {
                 let reply = Reply::Piped(PipedReply::new(number, Rc::clone(&self.ended)));
-                room.send(Input::Request { request: route.request(Asked::Write, command), reply });
+                room.send(Input::Request { request: route.request(asked, command), reply });
                 Ok(())
             }
             Ok(_) | Err(_) => Err(command),
@@ -127,7 +141,8 @@ mod tests {
     #[test]
     fn a_write_that_finds_no_room_is_handed_back_and_never_ends() {
         let (pipe, inputs) = pipe();
-        let send = |number| pipe.try_send(&pipe.routes[0], number, Command::default());
+        let send =
+            |number| pipe.try_send(&pipe.routes[0], Asked::Write, number, Command::default());
         assert_eq!((0..9).position(|number| send(number).is_err()), Some(8));
         drop(inputs);
         assert_eq!(ended(&pipe), (0..8).map(|it| (it, Outcome::Unknown)).collect::<Vec<_>>());

@@ -352,6 +352,37 @@ fn only_a_leader_with_a_lease_is_readable_at_once() {
 }
 
 #[test]
+fn a_round_serves_all_reads_that_came_before_it_and_none_that_came_later() {
+    let mut story = Story::of_leader(3);
+    story.receive(OTHER, Message::Appended { term: Term(1), matched: LogIndex(1) });
+    let read = |story: &mut Story, ids: [u64; 2]| {
+        for id in ids.map(RequestId) {
+            story.replica.step(NOW, Event::Read { id, query: Command::default() }).unwrap();
+        }
+        story.actions();
+    };
+    let replies = |story: &mut Story, message| -> Vec<_> {
+        let mut actions = story.receive(OTHER, message);
+        actions.extend(story.durable());
+        let of = |action: Action| {
+            let Action::Reply { id, outcome } = action else { return None };
+            Some((id.0, matches!(outcome, Outcome::Done(_))))
+        };
+        actions.into_iter().filter_map(of).collect()
+    };
+    let confirmed = |round| Message::Confirmed { term: Term(1), round };
+    read(&mut story, [10, 11]);
+    read(&mut story, [12, 13]);
+    assert_eq!(replies(&mut story, confirmed(1)), [(10, true), (11, true)]);
+    read(&mut story, [14, 15]);
+    assert_eq!(replies(&mut story, confirmed(1)), []);
+    // A later leader ends both the reads of the round and those that are held back.
+    let mut refused = replies(&mut story, Message::Confirm { term: Term(2), round: 1 });
+    refused.sort_unstable();
+    assert_eq!(refused, [12, 13, 14, 15].map(|id| (id, false)));
+}
+
+#[test]
 fn requests_are_bounded() {
     let mut story = Story::of_leader(3);
     for id in 0..OPEN_REQUESTS_MAX as u64 {

@@ -60,6 +60,12 @@ impl Link {
         self.handle().write(entry).await
     }
 
+    /// Sends a query to the group, without retrying.
+    pub(super) async fn read(&self, query: Command, is_strong: bool) -> Outcome {
+        let handle = self.handle();
+        if is_strong { handle.read(query).await } else { handle.read_eventual(query).await }
+    }
+
     pub(super) fn has_hints(&self) -> bool {
         !self.hints.borrow().is_empty()
     }

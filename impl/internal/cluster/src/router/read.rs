@@ -15,6 +15,7 @@ use ringleader_replica::Role;
 use ringleader_system::workers;
 use ringleader_system::{Hint, loses};
 use ringleader_table::request::{Found, Read};
+use ringleader_wire::Command;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -232,17 +233,26 @@ impl Router {
             return Ok(found);
         }
         let query = encoding::query(read, tables)?;
+        let outcome = link.read(query.clone(), is_strong).await;
+        let (found, mut positions) = self.conclude_read(link, (&query, is_strong), outcome).await?;
+        positions.resize(tables.len(), None);
+        Ok((found, positions))
+    }
+
+    /// Sends a query again until its group answers. `outcome` is that of the first attempt.
+    pub(super) async fn conclude_read(
+        &self,
+        link: &Link,
+        (query, is_strong): (&Command, bool),
+        mut outcome: Outcome,
+    ) -> Result<(Found, Vec<Option<Position>>), Unread> {
         let mut attempts = (Attempts::new(Request::Read), Stopwatch::default());
         loop {
-            let (handle, sent) = (link.handle(), query.clone());
-            let outcome =
-                if is_strong { handle.read(sent).await } else { handle.read_eventual(sent).await };
             let miss = match outcome {
                 Outcome::Done(bytes) => {
-                    let (found, mut positions) =
-                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await?;
-                    positions.resize(tables.len(), None);
-                    return Ok((found, positions));
+                    return Ok(
+                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await?
+                    );
                 }
                 Outcome::Unknown => (Miss::Unknown, None),
                 Outcome::Refused(because) => (miss_of(because), Some(because)),
@@ -250,6 +260,7 @@ impl Router {
             if self.after_miss(link, &mut attempts, miss).await? == Next::Reroute {
                 return Err(Unread::Gone);
             }
+            outcome = link.read(query.clone(), is_strong).await;
         }
     }
 
