@@ -5,7 +5,8 @@
     benchmarks/cluster/ycsb.py --chart ycsb.svg       # the chart needs matplotlib
 
 Both systems hold the same 1 KB items, and take turns. Clients send to all three nodes: signed HTTP to
-Ringleader, whose table has eight partitions, and gRPC to etcd. All reads are strong.
+Ringleader, whose table has eight partitions, and gRPC to etcd. All reads are strong. The other settings
+are the defaults, so a majority confirms each read.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from large_tables import DIST, failures, fill, show
 
 VALUE_BYTES = 1_000
 PARTITIONS = 8
-CLIENTS = [4, 16, 64, 256]
+CLIENTS = [1, 4, 16, 64, 256]
 # In YCSB's order, which leaves the inserts to the end.
 WORKLOADS = {
     "a": "50% updates",
@@ -34,8 +35,8 @@ WORKLOADS = {
 Results = dict[str, dict[str, list[Json]]]
 
 
-def measure(clusters: list[Cluster], keys: int, seconds: float) -> Results:
-    results: Results = {name: {it.name: [] for it in clusters} for name in WORKLOADS}
+def measure(clusters: list[Cluster], keys: int, seconds: float, workloads: str) -> Results:
+    results: Results = {name: {it.name: [] for it in clusters} for name in WORKLOADS if name in workloads}
     stored = dict.fromkeys(clusters, keys)
     for workload, reports in results.items():
         for clients in CLIENTS:
@@ -58,13 +59,18 @@ def summary(systems: dict[str, list[Json]]) -> Json:
     return row | {"ratio": row["Ringleader, per second"] / row["etcd, per second"]}
 
 
+def latency(systems: dict[str, list[Json]]) -> Json:
+    """Takes each system's run with a single client."""
+    return {f"{name}, {it} in µs": reports[0][f"{it}_us"] for name, reports in systems.items() for it in ("p50", "p99")}
+
+
 def draw(results: Results, path: Path) -> None:
     import matplotlib
     from matplotlib.figure import Figure
 
     matplotlib.rcParams["svg.fonttype"] = "none"
     figure = Figure(figsize=(10, 5.6), layout="constrained")
-    for axes, (workload, systems) in zip(figure.subplots(2, 3, sharey=True).flat, results.items(), strict=True):
+    for axes, (workload, systems) in zip(figure.subplots(2, 3, sharey=True).flat, results.items(), strict=False):
         for (name, reports), style in zip(systems.items(), ["o-", "s--"], strict=True):
             rates = [it["per_second"] / 1e3 for it in reports]
             axes.semilogy(rates, [it["p99_us"] / 1e3 for it in reports], style, label=name)
@@ -85,17 +91,21 @@ def main() -> None:
     add("--load", type=Path, default=DIST / "examples/load")
     add("--keys", type=int, default=500_000)
     add("--seconds", type=float, default=4, help="of each point")
+    add("--workloads", default="".join(WORKLOADS), help="their letters, such as ac")
+    add("--leases", action="store_true", help="set lease = true, for comparison")
     add("--chart", type=Path, help="the picture to write")
     add("--directory", type=Path, help="where the data is")
     arguments = parser.parse_args()
     tools, keys = Tools(arguments.load.resolve(), arguments.directory), arguments.keys
     split = f"split_bytes = {keys * VALUE_BYTES * 3 // 2 // PARTITIONS}"
-    with Signed("Ringleader", tools, arguments.server, [split]) as ours, Etcd(tools) as etcd:
+    settings = [split, "lease = true"] if arguments.leases else [split]
+    with Signed("Ringleader", tools, arguments.server, settings) as ours, Etcd(tools) as etcd:
         clusters = [ours, etcd]
         reports = {it: [fill(it, keys, "--workload", "a", "--value-bytes", VALUE_BYTES)] for it in clusters}
         partitions = ours.await_partitions(PARTITIONS)
-        results = measure(clusters, keys, arguments.seconds)
+        results = measure(clusters, keys, arguments.seconds, arguments.workloads.lower())
         show(f"{keys:,} items, {partitions} partitions", {name.upper(): summary(it) for name, it in results.items()})
+        show("One client", {name.upper(): latency(it) for name, it in results.items()})
         rows = {}
         for cluster, own in reports.items():
             own += [report for it in results.values() for report in it[cluster.name]]

@@ -57,7 +57,7 @@ async fn main() -> Result<()> {
         directory: directory.path().to_owned(),
         access: Access::Direct,
         injection: Injection::Off,
-        reads: Reads::Lease,
+        reads: Reads::ReadIndex,
     })
     .await?;
     let nodes = cluster.apis();

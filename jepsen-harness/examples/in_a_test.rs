@@ -24,7 +24,7 @@ fn verdict_on(server: PathBuf, directory: &Path) -> anyhow::Result<(Verdict, Str
         server,
         directory: directory.to_owned(),
         load_time: Duration::from_secs(4),
-        reads: Reads::Lease,
+        reads: Reads::ReadIndex,
         faults_min: faults.len(),
         faults,
         seed: 1,

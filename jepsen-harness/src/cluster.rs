@@ -110,7 +110,7 @@ pub enum Injection {
 pub enum Reads {
     /// The leader relies on its lease, which assumes bounded clock rates.
     Lease,
-    /// The leader checks with a majority for each read.
+    /// The leader checks with a majority for each read. This is the server's default.
     ReadIndex,
 }
 

@@ -273,7 +273,7 @@ fn setup(plan: &Plan) -> Setup {
 }
 
 impl Setup {
-    /// Returns a cluster of Ringleader nodes with leases, into which these faults can be injected.
+    /// Returns a cluster of Ringleader nodes, into which these faults can be injected.
     pub(crate) fn for_faults(faults: &[Fault], server: &Path, directory: &Path) -> Self {
         let any = |test: fn(&Fault) -> bool| faults.iter().any(test);
         Self {
@@ -283,7 +283,7 @@ impl Setup {
             directory: directory.to_owned(),
             access: if any(Fault::concerns_clients) { Access::Links } else { Access::Direct },
             injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
-            reads: Reads::Lease,
+            reads: Reads::ReadIndex,
         }
     }
 }

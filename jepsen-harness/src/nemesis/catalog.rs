@@ -521,6 +521,12 @@ impl Fault {
     pub(crate) fn is_injected(&self) -> bool {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Injected(_)))
     }
+
+    /// Returns whether the fault disturbs a clock more than leases tolerate.
+    #[must_use]
+    pub(crate) fn breaks_leases(&self) -> bool {
+        self.0.iter().any(|it| it.is_beyond())
+    }
 }
 
 impl fmt::Display for Fault {

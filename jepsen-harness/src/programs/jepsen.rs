@@ -154,8 +154,12 @@ struct RunArguments {
     /// How long a client waits for an answer.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout_ms: u64,
-    /// Serve strong reads with a read-index round instead of leader leases, so that they depend on no clock.
+    /// Switch leases on, so that a leader answers strong reads alone. The faults stopping-clock-leader and clock-jump imply
+    /// this, because they are aimed at leases.
     #[arg(long)]
+    leases: bool,
+    /// Keep leases off, as they are by default, even with stopping-clock-leader or clock-jump.
+    #[arg(long, conflicts_with = "leases")]
     read_index: bool,
     /// Run four groups on each node, with tables that are larger than its memory budget.
     #[arg(long)]
@@ -383,6 +387,7 @@ fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
     words.extend(arguments.env.iter().map(|variable| format!("--env={variable}")));
     let flags = [
         (arguments.serializable, "--serializable"),
+        (arguments.leases, "--leases"),
         (arguments.read_index, "--read-index"),
         (arguments.large_tables, "--large-tables"),
         (arguments.validate, "--validate"),

@@ -37,7 +37,7 @@ async fn survives_with(names: &str, seed: u64, progress: &dyn Fn(&str)) -> Outco
         server: NODE.clone(),
         directory: directory.path().to_owned(),
         load_time: Duration::from_secs(seconds),
-        reads: Reads::Lease,
+        reads: Reads::ReadIndex,
         faults_min: faults.len(),
         faults,
         seed,

@@ -28,7 +28,7 @@ fn plan(directory: PathBuf, faults: &str, seconds: u64) -> Plan {
         server: lonely(),
         directory,
         load_time: Duration::from_secs(seconds),
-        reads: Reads::Lease,
+        reads: Reads::ReadIndex,
         faults_min: faults.len(),
         faults,
         seed: 1,

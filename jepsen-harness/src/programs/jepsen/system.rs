@@ -167,6 +167,7 @@ fn test(arguments: &RunArguments) -> Result<Option<Test>, Failure> {
         ("--endpoint", false, !arguments.endpoint.is_empty()),
         ("--server", false, arguments.server.is_some()),
         ("--serializable", false, arguments.serializable),
+        ("--leases", false, arguments.leases),
         ("--read-index", false, arguments.read_index),
         ("--large-tables", false, arguments.large_tables),
         ("--validate", false, arguments.validate),
@@ -303,11 +304,13 @@ fn plan(
     directory: PathBuf,
 ) -> Plan {
     let (load, size) = load(arguments);
+    let has_leases =
+        arguments.leases || !arguments.read_index && faults.iter().any(Fault::breaks_leases);
     Plan {
         server,
         directory,
         load_time: Duration::from_secs(arguments.seconds),
-        reads: if arguments.read_index { Reads::ReadIndex } else { Reads::Lease },
+        reads: if has_leases { Reads::Lease } else { Reads::ReadIndex },
         faults: faults.to_vec(),
         seed,
         load,
