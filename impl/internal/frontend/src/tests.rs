@@ -255,7 +255,7 @@ fn health_and_status_are_reported() {
         let expected = serde_json::json!({
             "version": 1, "id": 0, "term": term, "role": "leader", "leader": 0, "commit": last,
             "applied": last, "last": last, "log_start": 0, "members": [0], "region": "local",
-            "cluster": status["cluster"], "feature_level": 8, "supported_feature_level": 8,
+            "cluster": status["cluster"], "feature_level": 9, "supported_feature_level": 9,
             "signatures": false, "peer_address": "127.0.0.1:0",
         });
         assert_eq!(status, expected);

@@ -288,6 +288,9 @@ impl Global {
 
     /// Waits until a round is due. Returns the time that the round should seal, or `None` if there
     /// are no stamps to delete.
+    ///
+    /// Expiry pauses while this region's floor is behind a sealed time, so a round for that time is
+    /// due at once.
     async fn await_round(&self, job: &Job) -> Result<Option<u64>, ApiError> {
         let (begun_ms, shift) = (unix_ms(), self.local(job)?.1.shift());
         let mut due = Instant::now() + self.retention;
@@ -296,8 +299,8 @@ impl Global {
                 other.replica == job.replica && matches!(other.kind, Duty::Exchange(_));
             is_exchange && running.error.borrow().is_some()
         };
-        // A seal raises the stamps of later expiries above those of writes that are still in
-        // flight. To let those writes arrive first, restart the wait while an exchange is failing.
+        // A round that cannot finish would pause expiry, so restart the wait while an exchange is
+        // failing.
         while Instant::now() < due {
             if self.with_share(job, |it| it.replication.map(|_| ())).is_none() {
                 return Ok(None);
@@ -305,6 +308,10 @@ impl Global {
             sleep(EXCHANGE_INTERVAL).await;
             if self.jobs.borrow().iter().any(is_failing) {
                 due = Instant::now() + self.retention;
+            } else if let Some(sealed) =
+                self.with_share(job, |it| (!it.outbox.may_expire()).then_some(it.outbox.sealed))
+            {
+                return Ok(Some(sealed));
             }
         }
         let (_, has_stamps) = self.survey(&job.replica, None, Consistency::Eventual).await?;

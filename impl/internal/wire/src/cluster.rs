@@ -74,7 +74,7 @@ impl FeatureLevel {
     /// not support this level, so it need not wait for them before it uses what the level allows.
     pub const OLDEST: Self = Self(8);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self(8);
+    pub const SUPPORTED: Self = Self(9);
 
     /// Returns the level with this number, whether or not this release supports it.
     #[must_use]

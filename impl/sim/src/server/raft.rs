@@ -14,6 +14,7 @@ use ringleader_node::Node;
 use ringleader_protocols::host::{GroupId, NodeId, PeerId};
 use ringleader_protocols::transaction::{Decision, TransactionId};
 use ringleader_replica::Replica;
+use ringleader_table::global;
 use ringleader_table::request::Operation;
 use ringleader_table::{backup, changes, two_phase};
 use ringleader_wire::Command;
@@ -449,7 +450,12 @@ impl Seen {
 
 /// Returns the latest expiry time, in seconds, among the items that an operation expires.
 fn last_expired(operation: &Operation) -> Option<u64> {
-    let Operation::Expire { items, .. } = operation else { return None };
+    let (Operation::Expire { items, .. }
+    | Operation::Global(global::Operation { step: global::Step::Expire(_, items), .. })) =
+        operation
+    else {
+        return None;
+    };
     items.iter().map(|it| it.0).max()
 }
 
@@ -478,7 +484,10 @@ fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'stat
             Operation::Propagate { limit: 0 } => ("entry: barrier", false),
             Operation::Propagate { .. } => ("entry: delayed index update", false),
             Operation::Advance { .. } => ("entry: background task", true),
-            Operation::Expire { .. } => ("entry: expiry", true),
+            Operation::Expire { .. }
+            | Operation::Global(global::Operation { step: global::Step::Expire(..), .. }) => {
+                ("entry: expiry", true)
+            }
             Operation::Partition(ringleader_table::partition::Operation::SetCounting {
                 is_sampled,
                 ..

@@ -53,8 +53,6 @@ struct Run {
     replicas: RefCell<Vec<Rc<Replica>>>,
     writes: RefCell<Vec<writes::Write>>,
     last_value: Cell<u64>,
-    /// The time on the fastest clock when items last expired.
-    expired_ms: Cell<u64>,
     /// The periods during which a fault has separated regions.
     separations: RefCell<Vec<Range<u64>>>,
     pending: RefCell<Pending>,
@@ -133,7 +131,7 @@ impl Run {
         };
         let worlds: Vec<_> = (0..setup.count).map(start_region).collect();
         let machines = worlds.iter().flat_map(|it| it.machines()).collect();
-        let (replicas, writes, last_value, expired_ms, separations, pending) = Default::default();
+        let (replicas, writes, last_value, separations, pending) = Default::default();
         let record = Rc::clone(&first.record);
         Rc::new(Self {
             setup,
@@ -143,7 +141,6 @@ impl Run {
             replicas,
             writes,
             last_value,
-            expired_ms,
             separations,
             pending,
             users: RefCell::default(),

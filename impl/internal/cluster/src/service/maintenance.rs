@@ -17,8 +17,9 @@ use ringleader_protocols::host::GroupId;
 use ringleader_system::limits::MAINTENANCE_INTERVAL;
 use ringleader_system::task::spawn;
 use ringleader_table::check::AHEAD_MAX_MS;
-use ringleader_table::partition;
-use ringleader_table::request::{Found, Read, TableAnswer};
+use ringleader_table::request::{Found, Operation, Read, TableAnswer};
+use ringleader_table::{global, partition};
+use ringleader_wire::cluster::FeatureLevel;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -206,8 +207,19 @@ async fn step(router: &Router, group: GroupId, ttl_delay_ms: u64) -> Option<()> 
     // nothing.
     let propagation = |state: &NodeState| state.tables().due_propagation(encoder.now_unix_ms());
     let operation = operation.or_else(|| node.reader(group).read_eventual(propagation)?);
-    let entry = encoder.command(operation?).ok()?;
+    let entry = encoder.command(at_level(operation?, node.cluster().identity().level)).ok()?;
     let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
     let answer = encoding::answer(&answer).ok()?;
     (!matches!(answer, TableAnswer::Rejected(_) | TableAnswer::Moved(_))).then_some(())
+}
+
+/// Replaces a command that some member may be unable to apply by its predecessor.
+#[expect(clippy::wildcard_enum_match_arm, reason = "every level has the other commands")]
+fn at_level(operation: Operation, level: FeatureLevel) -> Operation {
+    match operation {
+        Operation::Global(global::Operation {
+            step: global::Step::Expire(table, items), ..
+        }) if level < FeatureLevel::new(9) => Operation::Expire { table, items },
+        other => other,
+    }
 }

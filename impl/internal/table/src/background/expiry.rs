@@ -4,15 +4,19 @@
 //! records are sorted by time. Only the leader's clock counts: the leader proposes the removal of
 //! the items that are due. A removal takes effect only if the item's expiry time is still the one
 //! that the leader saw.
+//!
+//! In a global table, removals pause while they could outrank a renewal from another region. See
+//! [`may_expire`](ringleader_protocols::global::Outbox::may_expire).
 
 use crate::item::write::expiry_seconds;
-use crate::request::Operation;
 use crate::request::partition::{Source, token_of};
+use crate::request::{Operation, global};
 use crate::state::floors::Queue;
 use crate::state::limits::BACKGROUND_BYTES_MAX;
+use crate::state::outboxes::Dating;
 use crate::state::tasks::Work;
 use crate::state::{Stop, Tables, WriteBatch, layout};
-use ringleader_item::{Key, TableId};
+use ringleader_item::{Key, TableDescription, TableId};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
@@ -30,8 +34,7 @@ impl<E: Engine> Tables<E> {
         now_unix_s: u64,
         last: Option<TableId>,
     ) -> Result<Option<Operation>, Stop<E::Error>> {
-        let mut tables: Vec<_> =
-            self.descriptions().filter(|table| table.expiry_attribute.is_some()).collect();
+        let mut tables: Vec<_> = self.expiring().collect();
         tables.sort_unstable_by_key(|table| (Some(table.id) <= last, table.id));
         for table in tables {
             let mut items = Vec::new();
@@ -40,16 +43,37 @@ impl<E: Engine> Tables<E> {
                 Ok(items.len() < BATCH_MAX)
             })?;
             if !items.is_empty() {
-                return Ok(Some(Operation::Expire { table: table.id, items }));
+                return Ok(Some(self.removal(table, items)));
             }
         }
         Ok(None)
     }
 
+    /// Returns the tables whose expired items may be removed now.
+    fn expiring(&self) -> impl Iterator<Item = &TableDescription> {
+        self.descriptions().filter(|table| {
+            table.expiry_attribute.is_some()
+                && self.outboxes.get(&table.id).is_none_or(|it| it.outbox.may_expire())
+        })
+    }
+
+    fn removal(&self, table: &TableDescription, items: Vec<(u64, Vec<u8>)>) -> Operation {
+        match self.outboxes.get(&table.id).filter(|it| !it.outbox.links.is_empty()) {
+            Some(stored) => Operation::Global(global::Operation {
+                replica: global::Replica {
+                    table: table.definition.name.clone(),
+                    id: stored.outbox.own,
+                },
+                step: global::Step::Expire(table.id, items),
+            }),
+            None => Operation::Expire { table: table.id, items },
+        }
+    }
+
     /// When the next item expires, in seconds since 1970.
     pub(crate) fn next_expiry(&self, now_unix_s: u64) -> Result<Option<u64>, Stop<E::Error>> {
         let mut times = Vec::new();
-        for table in self.descriptions().filter(|table| table.expiry_attribute.is_some()) {
+        for table in self.expiring() {
             let (low, _) = self.expired_by(table.id, now_unix_s);
             self.visit(&(low, layout::after(&layout::expiries(table.id))), &mut |key, _| {
                 let next = self.removable(table.id, key).map(|(seconds, _)| seconds);
@@ -81,6 +105,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: TableId,
         items: &[(u64, Vec<u8>)],
+        dating: Dating,
     ) -> Result<(), Stop<E::Error>> {
         batch.background = Some(Work::Expire(table));
         let Some(table) = self.by_id(table) else { return Ok(()) };
@@ -119,7 +144,7 @@ impl<E: Engine> Tables<E> {
             }
             let schema = &table.definition.key_schema;
             let key: Key = schema.key_of_item(&item).map_err(ringleader_item::Refusal::Key)?;
-            self.remove(batch, table, &key, &item)?;
+            self.remove(batch, table, &key, &item, dating)?;
         }
         Ok(())
     }

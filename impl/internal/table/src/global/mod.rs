@@ -16,8 +16,7 @@ pub use settings::{differs, schema_for};
 use crate::request::partition::{Schema, Source};
 use crate::state::changes::decode;
 use crate::state::limits::REPLACED_BYTES_MAX;
-use crate::state::outboxes::Stored;
-use crate::state::outboxes::peer_key;
+use crate::state::outboxes::{Dating, Stored, peer_key};
 use crate::state::{Stop, Table, Tables, WriteBatch};
 use crate::state::{TableError, record};
 use ringleader_item::{Replication, TableName};
@@ -139,6 +138,10 @@ impl<E: Engine> Tables<E> {
             (Step::Shift(shift), Some((table, _))) => {
                 self.change_view(batch, table, false, |it| it.raise_shift(*shift))?;
             }
+            (Step::Expire(_, items), Some((table, stored))) => {
+                let items = if stored.outbox.may_expire() { items.as_slice() } else { &[] };
+                self.expire(batch, table.id, items, Dating::AfterVersion)?;
+            }
             (Step::Seal(time), Some((table, _))) => {
                 self.outbox_mut(batch, table.id).outbox.seal(*time);
             }
@@ -163,7 +166,7 @@ impl<E: Engine> Tables<E> {
             Read::Status(_) => Ok(Found::Status(Box::new(Status {
                 progress: outbox.progress(!self.open.holders(table.id).is_empty()),
                 sealed: outbox.sealed,
-                wants_round: *latest >= outbox.floor,
+                wants_round: *latest >= outbox.floor || !outbox.may_expire(),
                 children: self
                     .placement(&Source::table(table.id))
                     .children

@@ -3,6 +3,7 @@
 //! whatever is still missing.
 
 use super::write::ItemWrite;
+use crate::request::global;
 use crate::request::{Operation, backup};
 use crate::state::{Tables, layout, outboxes};
 use ringleader_item::{
@@ -45,7 +46,11 @@ impl<E: Engine> Tables<E> {
                     self.engine().prefetch(&layout::token(token));
                 }
             }
-            Operation::Expire { table, items } => {
+            Operation::Expire { table, items }
+            | Operation::Global(global::Operation {
+                step: global::Step::Expire(table, items),
+                ..
+            }) => {
                 for (_, key) in items {
                     self.prefetch_stored(*table, key);
                 }

@@ -7,6 +7,7 @@ use crate::index::entry::Version;
 use crate::index::write::{Indexed, ItemChange};
 use crate::request::Written;
 use crate::state::limits::TRANSACTION_WORK_MAX;
+use crate::state::outboxes::Dating;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
 use ringleader_item::{
@@ -171,7 +172,12 @@ impl<E: Engine> Tables<E> {
         let (old, new) = (before.as_ref(), after.as_deref());
         let changed = ItemChanged { table, key: &key, engine_key, old, old_size: size_before, new };
         self.write_item(batch, changed);
-        self.replicate(batch, (table.id, key.as_bytes()), new, batch.context.now_unix_ms)?;
+        self.replicate(
+            batch,
+            (table.id, key.as_bytes()),
+            new,
+            Dating::At(batch.context.now_unix_ms),
+        )?;
         let sizes = (size_before, new.map(PackedItem::size));
         let mut written = Written::default();
         if write.capacity != ReturnCapacity::None {
@@ -232,11 +238,12 @@ impl<E: Engine> Tables<E> {
         table: &Table,
         key: &Key,
         before: &PackedItem,
+        dating: Dating,
     ) -> Result<(), Stop<E::Error>> {
         let (old, old_size) = (Some(before), Some(before.size()));
         let engine_key = layout::item(table.id, key);
         self.write_item(batch, ItemChanged { table, key, engine_key, old, old_size, new: None });
-        self.replicate(batch, (table.id, key.as_bytes()), None, 0)?;
+        self.replicate(batch, (table.id, key.as_bytes()), None, dating)?;
         let before = Some(Version::new(table, before));
         self.update_derived(
             batch,

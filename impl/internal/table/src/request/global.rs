@@ -83,6 +83,10 @@ pub enum Step {
     /// In the home group: change the provisioned throughput of this replica alone, for the table or for one global
     /// index. It needs feature level 7.
     Scale(Option<IndexName>, Throughput),
+    /// Remove these expired items of the table, each given by its expiry time and its key. Unlike
+    /// [`Operation::Expire`](super::Operation::Expire), a removal outranks only the version that
+    /// has expired. It needs feature level 9.
+    Expire(TableId, Vec<(u64, Vec<u8>)>),
 }
 
 /// The result of a command.
@@ -166,7 +170,7 @@ pub struct Status {
     pub progress: Progress,
     /// The time that the group has sealed.
     pub sealed: u64,
-    /// Whether a higher floor would let the group delete stamps.
+    /// Whether a higher floor would let the group delete stamps, or remove expired items.
     pub wants_round: bool,
     /// The groups to which this group has handed items in forks.
     pub children: Vec<GroupId>,

@@ -48,6 +48,16 @@ pub(crate) struct Stored {
     pub(crate) sweep: Option<Vec<u8>>,
 }
 
+/// How a local write gets its stamp.
+#[derive(Clone, Copy)]
+pub(crate) enum Dating {
+    /// From this time, in milliseconds since 1970. An expiry from before feature level 9 has the
+    /// time 0.
+    At(u64),
+    /// By [`Outbox::expiry_stamp`].
+    AfterVersion,
+}
+
 impl WriteBatch {
     /// Encodes the changed outboxes and adds them to the engine changes.
     pub(crate) fn store_outboxes(&mut self) {
@@ -106,23 +116,28 @@ impl<E: Engine> Tables<E> {
         batch.put(stamp_key(table, item), record::encode(&stamp));
     }
 
-    /// Stamps and logs a local write, if its table is global. See [`Outbox::stamp`] for the time.
+    /// Stamps and logs a local write, if its table is global.
     pub(crate) fn replicate(
         &self,
         batch: &mut WriteBatch,
         (table, item): (TableId, &[u8]),
         new: Option<&PackedItem>,
-        unix_ms: u64,
+        dating: Dating,
     ) -> Result<(), TableError<E::Error>> {
         let Some(Stored { outbox, .. }) =
             self.outboxes.get(&table).filter(|it| !it.outbox.links.is_empty())
         else {
             return Ok(());
         };
-        let replication = self.by_id(table).and_then(|it| it.options.replication.as_ref());
-        let shift = replication.filter(|_| unix_ms > 0).map_or(0, |it| it.shift());
-        let now = unix_ms.saturating_mul(1_000).saturating_add(shift);
-        let stamp = outbox.stamp(self.stored_stamp(table, item)?, now);
+        let stored = self.stored_stamp(table, item)?;
+        let stamp = match dating {
+            Dating::At(unix_ms) => {
+                let replication = self.by_id(table).and_then(|it| it.options.replication.as_ref());
+                let shift = replication.filter(|_| unix_ms > 0).map_or(0, |it| it.shift());
+                outbox.stamp(stored, unix_ms.saturating_mul(1_000).saturating_add(shift))
+            }
+            Dating::AfterVersion => outbox.expiry_stamp(stored),
+        };
         assert!(!outbox.is_obsolete(stamp), "GLOBAL-1: other regions would ignore a write");
         self.set_stamp(batch, table, item, stamp);
         let bytes = record::encode(&(batch.context.now_unix_ms, item, stamp, new));

@@ -3,6 +3,7 @@
 use crate::item::write::ItemWrite;
 use crate::request::{Command, Operation, TableAnswer, Version};
 use crate::state::counts::Count;
+use crate::state::outboxes::Dating;
 use crate::state::tasks::Task;
 use crate::state::write_batch::Context;
 use crate::state::{Stop, TableError, Tables, WriteBatch};
@@ -144,7 +145,9 @@ impl<E: Engine> Tables<E> {
             Operation::Advance { task: None, limit } => {
                 self.advance(batch, self.tasks.keys().next(), *limit).map(done)
             }
-            Operation::Expire { table, items } => self.expire(batch, *table, items).map(done),
+            Operation::Expire { table, items } => {
+                self.expire(batch, *table, items, Dating::At(0)).map(done)
+            }
             Operation::Partition(it) => {
                 self.evaluate_partition(batch, it).map(TableAnswer::Partition)
             }

@@ -85,7 +85,6 @@ pub(super) fn watch(run: &Rc<Run>) {
             replica.is_drained.set(replica.life.get() == Life::Leaving);
         }
     });
-    on("entry: expiry", |run, _| run.expired_ms.set(run.fastest_ms()));
     on("entry: tidying", |run, at| {
         run.record
             .add("backlog: dropped", (backlog_bytes(run, at) > run.setup.backlog_bytes).into());

@@ -81,15 +81,10 @@ impl Run {
     /// Returns the writes, adjusted for expiry and for the `allowed` exemptions, for comparison
     /// with the settled table.
     fn final_writes(&self, allowed: &[Exemption]) -> Vec<Write> {
-        // An expiry is ordered either just after the version that it deletes, or at a sealed time.
-        // A sealed time is one tombstone retention in the past, less 10 % for clock drift.
-        let sealed_ms = self.expired_ms.get().saturating_sub(self.setup.tombstone_seconds * 900);
         let mut writes = self.writes.borrow().clone();
         for write in &mut writes {
-            if write.expires {
-                (write.value, write.latest_ms) =
-                    (None, write.latest_ms.map(|it| it.max(sealed_ms)));
-            }
+            // An expiry is ordered just after the version that it deletes.
+            write.value.take_if(|_| write.expires);
             let life = write.replica.map(|it| self.replicas.borrow()[it].life.get());
             // A leaving replica waits only for its items to be delivered, not for its settings.
             if write.key == THROUGHPUT_KEY

@@ -20,11 +20,12 @@ const TWO: Scenario = Scenario {
 };
 
 const RENEWAL: Claim =
-    ("RENEWAL-WINS", |model, world| !model.is_over(world) || world.row(0, 0).item.is_some());
+    ("GLOBAL-20", |model, world| !model.is_over(world) || world.row(0, 0).item.is_some());
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let quick =
-        [writes(), rounds(), additions(), removals(), counterexamples()].into_iter().flatten();
+    let quick = [writes(), expiries(), rounds(), additions(), removals(), counterexamples()]
+        .into_iter()
+        .flatten();
     quick
         .chain(larger().into_iter().map(|it| it.tier(Tier::Standard)))
         .map(Builder::build)
@@ -129,6 +130,11 @@ fn writes() -> Vec<Builder<Scenario>> {
                 ..TWO
             },
         ),
+    ]
+}
+
+fn expiries() -> Vec<Builder<Scenario>> {
+    vec![
         spec(
             "global-expiry",
             "whether a renewal outranks a concurrent expiry",
@@ -137,6 +143,37 @@ fn writes() -> Vec<Builder<Scenario>> {
                 claim: Some(RENEWAL),
                 beginning: &[Increment(0, 0, 2), Settle],
                 scripts: &[&[Expire(1, 0)], &[Put(0, 0, 5)]],
+                ..TWO
+            },
+        ),
+        spec(
+            "global-late-renewal",
+            "whether a renewal outranks an expiry, although it is older than a seal",
+            Scenario {
+                fails_over: true,
+                claim: Some(RENEWAL),
+                scripts: &[&[Put(0, 0, 3)], &[Collect(0, 5)], &[Collect(1, 5)], &[Expire(1, 0)]],
+                ..TWO
+            },
+        )
+        .sometimes("an item expires after its stamp is gone", |_, world| {
+            world.row(1, 0).item.is_none() && world.group((1, 0)).outbox.floor > 0
+        }),
+        spec(
+            "global-slow-renewal",
+            "whether a renewal outranks an expiry, although its region's clock is slow",
+            Scenario {
+                claim: Some(RENEWAL),
+                beginning: &[Increment(1, 0, 4), Settle],
+                scripts: &[&[Put(0, 0, 1)], &[Expire(1, 0)]],
+                ..TWO
+            },
+        ),
+        spec(
+            "global-expiry-floors",
+            "whether an expiry reaches a region whose floor is higher",
+            Scenario {
+                scripts: &[&[Collect(0, 5)], &[Collect(1, 3), Collect(1, 5)], &[Expire(1, 0)]],
                 ..TWO
             },
         ),
@@ -400,16 +437,6 @@ fn counterexamples() -> Vec<Builder<Scenario>> {
             },
         )
         .expect("WHOLE-TRANSACTION"),
-        spec(
-            "global-late-renewal",
-            "how an expiry outranks a renewal that is older than a seal",
-            Scenario {
-                claim: Some(RENEWAL),
-                scripts: &[&[Put(0, 0, 3), Collect(0, 5)], &[Expire(1, 0)]],
-                ..TWO
-            },
-        )
-        .expect(RENEWAL.0),
     ]
 }
 

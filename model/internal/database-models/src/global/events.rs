@@ -48,15 +48,16 @@ impl World {
     pub(super) fn undergo(&mut self, event: Event, keys: u8) -> Option<()> {
         match event {
             Event::Put(region, key, now) => {
-                self.write(region, key, Some(10 * now + u8::try_from(region).ok()?), now)?;
+                self.write(region, key, Some(10 * now + u8::try_from(region).ok()?), Some(now))?;
             }
-            Event::Delete(region, key, now) => self.write(region, key, None, now)?,
+            Event::Delete(region, key, now) => self.write(region, key, None, Some(now))?,
             Event::Increment(region, key, now) => {
-                self.write(region, key, Some(self.row(region, key).item? + 1), now)?;
+                self.write(region, key, Some(self.row(region, key).item? + 1), Some(now))?;
             }
             Event::Expire(region, key) => {
                 self.row(region, key).item.filter(|it| *it <= 1)?;
-                self.write(region, key, None, 0)?;
+                self.owner(region, key).filter(|it| self.group(*it).outbox.may_expire())?;
+                self.write(region, key, None, None)?;
             }
             Event::Lock(region, key) => {
                 let owner =
@@ -108,10 +109,10 @@ impl World {
         Some(())
     }
 
-    fn write(&mut self, region: usize, key: u8, item: Option<u8>, now: u8) -> Option<()> {
+    fn write(&mut self, region: usize, key: u8, item: Option<u8>, now: Option<u8>) -> Option<()> {
         let group = self.group_mut(self.owner(region, key)?);
         let may_write = group.lock.take_if(|it| *it == key).is_some() || !group.outbox.is_closed;
-        let verdict = may_write.then(|| group.write(key, item, now.into()))?;
+        let verdict = may_write.then(|| group.write(key, item, now.map(u64::from)))?;
         self.regions[region].written[usize::from(key)] = self.row(region, key).version;
         self.note(verdict);
         Some(())

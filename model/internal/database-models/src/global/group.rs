@@ -60,13 +60,17 @@ impl Group {
         self.trim();
     }
 
-    pub(super) fn write(&mut self, key: u8, item: Option<u8>, now: u64) -> Verdict {
+    /// Applies a client's write at the time `now`, or an expiry if that is `None`.
+    pub(super) fn write(&mut self, key: u8, item: Option<u8>, now: Option<u64>) -> Verdict {
         let (old, row) = (self.row(key), &mut self.rows[usize::from(key)]);
         row.item = item;
         if self.outbox.links.is_empty() {
             return Ok(());
         }
-        let stamp = self.outbox.stamp(old.stamp, now);
+        let stamp = match now {
+            Some(now) => self.outbox.stamp(old.stamp, now),
+            None => self.outbox.expiry_stamp(old.stamp),
+        };
         (row.stamp, row.version) = (Some(stamp), stamp);
         self.log.push((self.outbox.append(1), key, *row));
         if stamp > old.version { Ok(()) } else { Err("GLOBAL-2") }

@@ -7,16 +7,17 @@ use ringleader_protocols::global::coordinator::Duty;
 use ringleader_protocols::global::{MemberId, Stamp, State, View};
 use std::sync::Arc;
 
-/// The spacing of replica ids. A replica's id is its region's number plus a multiple of this value.
+/// The spacing of replica ids. A replica's id is twice its region's number plus a multiple of this
+/// value. Like the server's random ids, no two are adjacent.
 pub(super) const IDS: u64 = 10;
 
 pub(super) fn region_of(member: MemberId) -> usize {
-    (member.0 % IDS) as usize
+    (member.0 % IDS / 2) as usize
 }
 
 /// Returns the id of a region's first replica.
 pub(super) fn member_in(region: usize) -> MemberId {
-    MemberId(IDS + region as u64)
+    MemberId(IDS + 2 * region as u64)
 }
 
 /// A region and one of its groups.

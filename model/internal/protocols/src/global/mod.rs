@@ -25,7 +25,9 @@
 //! * `GLOBAL-6` once writes and faults end, all sending stops, and every addition, removal and
 //!   round finishes;
 //! * `GLOBAL-12` a comparison of [versions](Version) undoes no write, and gives a region that was
-//!   rolled back everything that the other regions hold.
+//!   rolled back everything that the other regions hold;
+//! * `GLOBAL-20` an expiry deletes only the version that has expired, however late a renewal
+//!   arrives.
 
 pub mod coordinator;
 mod membership;
@@ -59,5 +61,14 @@ impl Stamp {
     #[must_use]
     pub fn next(self, now: u64, origin: MemberId) -> Self {
         Self { time: now.max(self.time.saturating_add(1)), origin }
+    }
+
+    /// Returns the lowest stamp above this one. No write has it, because replica ids are random and
+    /// so not adjacent.
+    fn successor(self) -> Self {
+        match self.origin.0.checked_add(1) {
+            Some(origin) => Self { origin: MemberId(origin), ..self },
+            None => self.next(0, MemberId(0)),
+        }
     }
 }

@@ -137,11 +137,30 @@ impl Outbox {
         *self = Self { own: self.own, next: self.next, floor: u64::MAX, ..Self::default() };
     }
 
-    /// Returns the stamp for a local write. A TTL expiry passes 0 as `now`, so that a concurrent
-    /// write that renews the item gets a higher stamp and wins.
+    /// Returns the stamp for a client's write.
     #[must_use]
     pub fn stamp(&self, stored: Option<Stamp>, now: u64) -> Stamp {
         stored.unwrap_or_default().next(now.max(self.sealed), self.own)
+    }
+
+    /// Returns whether the group may remove expired items now.
+    ///
+    /// It may not while its floor is behind the sealed time. The removal would need a stamp from
+    /// that time on, and would then outrank an earlier renewal that has not arrived yet.
+    #[must_use]
+    pub fn may_expire(&self) -> bool {
+        self.links.is_empty() || self.floor >= self.sealed
+    }
+
+    /// Returns the stamp for the removal of an expired item, whose own stamp is `stored`. The group
+    /// [must be allowed](Self::may_expire) to remove it.
+    ///
+    /// The stamp names the expired version: it outranks that version, and no later one
+    /// (`GLOBAL-20`). For a version from before the floor, it is the lowest stamp of the floor's
+    /// time, because no write from before that time is still on its way.
+    #[must_use]
+    pub fn expiry_stamp(&self, stored: Option<Stamp>) -> Stamp {
+        stored.unwrap_or_default().successor().max(Stamp { time: self.sealed, origin: MemberId(0) })
     }
 
     /// Adds the record of a local write to the log, and returns its position.

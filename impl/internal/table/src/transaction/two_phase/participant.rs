@@ -6,6 +6,7 @@
 use crate::request::partition::{Source, token_of};
 use crate::request::two_phase::{Location, Operation, RequestToken, TwoPhaseAnswer};
 use crate::state::locks::{Committed, FLOOR, Prepared};
+use crate::state::outboxes::Dating;
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::Fork;
 use crate::state::{Stop, Table, TableError, Tables, WriteBatch, record};
@@ -218,7 +219,12 @@ impl<E: Engine> Tables<E> {
             let id = u128::from(transaction.number) << 64 | u128::from(transaction.nonce);
             let (old, cause) = (self.stored(&item.item_key())?, Cause::Transaction { id, unix_ms });
             self.commit_item(batch, table, cause, (old.as_ref(), prepared.new.as_ref()))?;
-            self.replicate(batch, (table.id, &item.key), prepared.new.as_ref(), unix_ms)?;
+            self.replicate(
+                batch,
+                (table.id, &item.key),
+                prepared.new.as_ref(),
+                Dating::At(unix_ms),
+            )?;
         }
         Ok(())
     }
