@@ -2,6 +2,7 @@
 //! restarts.
 
 use crate::cluster::{Cluster, Node, eventually, until};
+use ringleader_config::{Config, Flags};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -176,4 +177,33 @@ fn lowering_copies_just_after_a_node_has_died_keeps_the_living() {
     operate(&cluster, 0, "settings --set copies=1");
     await_copies(&cluster, 0, 1);
     assert_eq!(stored_keys(&cluster, 0).len(), 200);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_new_cluster_takes_no_write_before_it_has_its_copies() {
+    let cluster = Cluster::new(3, SETTINGS);
+    // Leave node 0 as `init` does when it has found three nodes, before the others have joined.
+    let data = cluster.path("data-0");
+    cluster.edit(0, "\"data-0\"", &format!("'{}'", data.display()));
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(data.join("founded.txt"), "nodes = 3").unwrap();
+    let config = Config::load(&cluster.path("0.toml"), &Flags::default()).unwrap();
+    ringleader_cluster::store::create(&config).unwrap();
+    let _two = [0, 1].map(|id| cluster.start(id, &[]));
+
+    let table = json!({
+        "TableName": "songs", "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    });
+    let reason = "does not have its copies yet";
+    assert!(cluster.ask(1, "CreateTable", &table).unwrap_err().contains(reason));
+    assert!(cluster.route(0, "PUT /kv/carts").is_err());
+    for id in [0, 1] {
+        until(|| cluster.text(id, "GET /readyz").contains(reason));
+    }
+    let _third = cluster.start(2, &[]);
+    cluster.create_table("songs");
+    assert_eq!(cluster.status(0)["members"].as_array().unwrap().len(), 3);
 }

@@ -8,7 +8,7 @@
 //! a cluster, and none does while any of them is silent or already has a store.
 //!
 //! A waiting node grants the lock by sending its list of seeds. All later requests and answers are
-//! one byte each.
+//! one byte each. Only the order to found has a second byte, the number of locked nodes.
 //!
 //! This module is not part of the stable interface.
 
@@ -64,14 +64,15 @@ impl Obstacle {
 
 /// Serves the peer port of an empty node, and returns when an initiator orders the node to found a
 /// cluster. `cluster` holds the secret, but no id yet. With `is_last_choice`, the node is ordered only
-/// if all waiting nodes are last choices.
+/// if all waiting nodes are last choices. The result is the number of waiting nodes that the initiator
+/// has found, including this one.
 pub async fn wait(
     listener: &Listener,
     cluster: Cluster,
     tls: Option<PeerTls>,
     seeds: &[String],
     is_last_choice: bool,
-) {
+) -> u8 {
     let peers = Peers::client(cluster, tls);
     // The initiator orders the process with the lowest number, so the highest bit sets the rank.
     let incarnation = Incarnation((peers.incarnation.0 >> 1) | (u64::from(is_last_choice) << 63));
@@ -82,7 +83,7 @@ pub async fn wait(
         let accepted = tokio::select! {
             biased;
             Some(ended) = connections.join_next() => match ended {
-                Ok(Some(())) => return,
+                Ok(Some(nodes)) => return nodes,
                 Ok(None) | Err(_) => continue,
             },
             accepted = listener.accept() => accepted,
@@ -115,9 +116,9 @@ impl Drop for Granted<'_> {
 }
 
 impl Waiting {
-    /// Serves one connection. Returns `Some` if the initiator has ordered this node to found a
-    /// cluster.
-    async fn answer(self: Rc<Self>, stream: Stream) -> Option<()> {
+    /// Serves one connection. Returns the number of founders if the initiator has ordered this node
+    /// to found a cluster.
+    async fn answer(self: Rc<Self>, stream: Stream) -> Option<u8> {
         let accepted = self.peers.accept(stream).await.ok()?;
         let mut stream = accepted.connection.stream;
         if accepted.hello.from != INITIATOR {
@@ -135,10 +136,11 @@ impl Waiting {
         if order != FOUND {
             return None;
         }
+        let nodes = timeout(LOCK_TIMEOUT, stream.read_u8()).await.ok()?.ok()?;
         send(&mut stream, &[FOUND]).await.ok()?;
         // Never release the founder's lock.
         std::mem::forget(lock);
-        Some(())
+        Some(nodes)
     }
 }
 
@@ -176,6 +178,7 @@ pub async fn initiate(
         return Err(obstacle);
     }
     let mut attempt = Attempt::new(initiator.locks.iter().map(|it| it.process.0).collect());
+    let nodes = u8::try_from(initiator.locks.len()).unwrap_or(u8::MAX);
     while let Some(next) = attempt.next() {
         let (process, byte) = match next {
             Next::Confirm(process) => (process, CONFIRM),
@@ -184,7 +187,7 @@ pub async fn initiate(
         let lock = initiator.locks.iter_mut().find(|it| it.process.0 == process);
         let Lock { target, stream, .. } = lock.expect("the attempt names only locked processes");
         let asking = async {
-            send(stream, &[byte]).await?;
+            send(stream, &[byte, nodes][..if byte == FOUND { 2 } else { 1 }]).await?;
             expect(stream, byte, HELLO_TIMEOUT).await
         };
         asking.await.map_err(|error| Obstacle::at(target, &error.into()))?;

@@ -99,6 +99,7 @@ impl Coordinator {
     /// Creates the job's table. The table's creation token makes this safe to repeat.
     pub(super) async fn create_table(&self, job: &Job) -> Result<(), Error> {
         let (router, name) = (&self.backups.service.router, job.table_name());
+        self.backups.service.registry.await_founded().await?;
         let table = Box::new((job.table.description.clone(), job.table.options.clone()));
         let created =
             Box::pin(router.write_in(router.home(name), request::Operation::CreateTable(table)))

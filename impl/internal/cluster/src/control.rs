@@ -15,6 +15,7 @@ mod bootstrap;
 pub mod census;
 mod counting;
 mod directory;
+mod founding;
 pub mod history;
 mod leader;
 pub mod messages;
@@ -27,6 +28,7 @@ pub use registry::{ASK_TIMEOUT, PutError, Registry};
 
 use ringleader_config::Config;
 use ringleader_config::address::Address;
+use ringleader_config::origin::founders;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_group_state::NodeState;
 use ringleader_protocols::control::{Cut, Extent, NodeInfo, NodeRecord, Policy, RangeReport};
@@ -65,7 +67,12 @@ pub trait LoadAdvisor {
 /// Creates the registry of a node or of a stand-alone router.
 pub fn registry(node: &Node, config: &Config) -> Registry {
     let presumed = |store| presumed_nodes(node.id(), config, &node_info(config, store));
-    Registry::new(node.clone(), node.store().map(|it| presumed(it.id())).unwrap_or_default())
+    let presumed = node.store().map(|it| presumed(it.id())).unwrap_or_default();
+    let registry = Registry::new(node.clone(), presumed);
+    // A founder knows whether it waits for others, and listed members begin together.
+    let is_newcomer = node.id() >= NodeId::FIRST_JOINED;
+    registry.may_be_founding().set(is_newcomer || founders(&config.data_dir) > 1);
+    registry
 }
 
 /// Starts the control plane's tasks on a node. A stand-alone router only keeps its registry up to date.
@@ -89,7 +96,10 @@ pub fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn LoadAd
     policy.configured = configured.map(ReplicaId).collect();
     spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
     spawn_until_stopped(node, Box::pin(bootstrap::watch(node.clone())));
-    spawn_until_stopped(node, Box::pin(leader::run(registry.clone(), policy, config.join.len())));
+    spawn_until_stopped(
+        node,
+        Box::pin(leader::run(registry.clone(), policy, founders(&config.data_dir))),
+    );
     let counting = counting::Counting::new(node, config);
     let agent = agent::run(registry.clone(), info, splits, counting, interval, advisor);
     spawn_until_stopped(node, Box::pin(agent));

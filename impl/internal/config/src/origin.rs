@@ -17,8 +17,8 @@ use figment::providers::Format;
 use ringleader_system::files;
 use std::path::{Path, PathBuf};
 
-/// The file that marks the store of the node that `ringleader init` chose as the founder. Its
-/// content does not matter, and its presence never causes a store to be created.
+/// The file that marks the store of the node that `ringleader init` chose as the founder. It
+/// gives the number of [`founders`], and its presence never causes a store to be created.
 pub const FOUNDED: &str = "founded.txt";
 
 const MARKER: &str = "node.toml";
@@ -70,6 +70,13 @@ impl Config {
         }
         self
     }
+}
+
+/// Returns how many nodes `init` found when it made this directory's node the founder of a cluster.
+/// Returns 1 for any other directory, and for a founder of an earlier release.
+pub fn founders(data_dir: &Path) -> u8 {
+    let mark = read_table(&data_dir.join(FOUNDED));
+    mark.and_then(|it| it.get("nodes")?.as_integer()?.try_into().ok()).unwrap_or(1)
 }
 
 /// Returns whether a directory holds the store of a listed member.

@@ -144,6 +144,7 @@ impl Monitor {
     async fn check_start(&self, started: Instant) -> Result<(), String> {
         self.can_serve()?;
         let Some(store) = self.node.store() else { return Ok(()) };
+        self.registry.check_founded()?;
         if store.record(NEW_STORE).is_some() {
             self.check_copies(store).await?;
             store.set_record(NEW_STORE, None);

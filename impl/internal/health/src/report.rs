@@ -110,10 +110,11 @@ impl Survey {
     fn missing_copies(&self) -> Option<String> {
         let short = self.census.short.after("copies are missing or behind for")?;
         Some(match self.census.outlook.as_ref().and_then(|it| it.lacks_nodes) {
-            Some((copies, nodes)) if nodes > 1 => {
-                format!("{short}, because `copies` is {copies} and the cluster has {nodes} nodes")
+            Some((copies, nodes)) => {
+                let noun = if nodes == 1 { "node" } else { "nodes" };
+                format!("{short}, because `copies` is {copies} and the cluster has {nodes} {noun}")
             }
-            Some(_) | None => short,
+            None => short,
         })
     }
 

@@ -142,24 +142,25 @@ pub(super) async fn join_or_found(
     let (cluster, tls) = outsider(config)?;
     // A founder holds the first copy of the tables, which a node with weight 0 should not.
     let is_last_choice = config.weight == 0;
-    tokio::select! {
+    let founders = tokio::select! {
         biased;
         joined = Box::pin(Joined::obtain(config)) => return Ok((joined?, false)),
-        () = founding::wait(peers, cluster, tls, &config.join, is_last_choice), if is_empty => {}
-    }
+        nodes = founding::wait(peers, cluster, tls, &config.join, is_last_choice), if is_empty => nodes,
+    };
     tracing::info!("founding a cluster");
-    mark_founder(&config.data_dir)?;
+    mark_founder(&config.data_dir, founders)?;
     Ok((None, true))
 }
 
-/// Records in an empty data directory that its node founds a cluster. The store is created next.
+/// Records in an empty data directory that its node founds a cluster, which takes no writes until its
+/// groups have their copies on up to `founders` nodes. The store is created next.
 ///
 /// The caller must know that no other node founds the same cluster. `init` ensures that by locking
 /// all nodes, and `dev` and `local` by locking the directory that holds them all.
-pub(super) fn mark_founder(data_dir: &Path) -> Result<(), Failure> {
-    let text = "`ringleader init` made this node the founder of its cluster.\n";
+pub(super) fn mark_founder(data_dir: &Path, founders: u8) -> Result<(), Failure> {
+    let text = format!("# This node has founded its cluster.\nnodes = {founders}\n");
     let created = files().create_directories(data_dir);
-    let written = created.and_then(|()| store::write_durably(data_dir, FOUNDED, text));
+    let written = created.and_then(|()| store::write_durably(data_dir, FOUNDED, &text));
     written.map_err(|it| unusable_mark(data_dir, &it))
 }
 

@@ -1,6 +1,7 @@
 //! Summarizes the health of all groups in a census, whose size does not depend on the number of
 //! groups.
 
+use super::founding;
 use ringleader_protocols::control::{GroupHealth, Health, NodeRecord, NodeState, Planner};
 use ringleader_protocols::host::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -34,14 +35,18 @@ pub struct Groups {
 
 impl Groups {
     pub fn add(&mut self, group: GroupId, table: Option<&str>) {
+        self.add_name(|| match table {
+            _ if group == GroupId::CONTROL => "the control group".to_owned(),
+            _ if group.is_home() => format!("home group {group}"),
+            Some(table) => format!("partition {group} of {table}"),
+            None => format!("partition {group}"),
+        });
+    }
+
+    fn add_name(&mut self, name: impl FnOnce() -> String) {
         self.count += 1;
         if self.names.len() < NAMED_MAX {
-            self.names.push(match table {
-                _ if group == GroupId::CONTROL => "the control group".to_owned(),
-                _ if group.is_home() => format!("home group {group}"),
-                Some(table) => format!("partition {group} of {table}"),
-                None => format!("partition {group}"),
-            });
+            self.names.push(name());
         }
     }
 
@@ -111,19 +116,23 @@ pub struct Census {
 }
 
 impl Census {
-    /// Takes a census of the planner's groups. `seeds` is the number of seeds in this node's
-    /// configuration.
-    pub(super) fn of_planner(planner: &Planner, seeds: usize, evidence: &Evidence) -> Self {
+    /// Takes a census of the planner's groups.
+    pub(super) fn of_planner(planner: &Planner, evidence: &Evidence) -> Self {
         let (state, mut census) = (planner.state(), Self::default());
-        // A single node cannot keep more than one copy, and counts as healthy with one. The
-        // exception is a founder that has other seeds, because those are about to join.
         let present = state.nodes.values().filter(|it| it.state != NodeState::Removed).count();
-        let awaits_seeds = seeds > 1 && state.nodes.len() <= 1;
-        let most = match planner.copies().count() {
-            _ if awaits_seeds => usize::MAX,
-            Some(copies) if present > 1 => copies,
-            Some(_) | None => 0,
+        // A cluster is meant to have one node if it was founded alone and has never had another.
+        // Any other cluster lacks copies while it has too few nodes for them.
+        let most = if state.nodes.len() <= 1 && founding::awaited(state).is_none() {
+            0
+        } else {
+            planner.copies().count().unwrap_or_else(|| planner.wanted_copies(GroupId(0)))
         };
+        for table in planner.miscovered_tables() {
+            let name = state.tables.get(&table).map_or("a table", |it| &it.name);
+            census
+                .without_leader
+                .add_name(|| format!("the keys of {name} that have no partition or several"));
+        }
         for group in planner.census() {
             let extent = state.groups.get(&group.id).and_then(|it| it.extent.as_ref());
             let table = extent.and_then(|it| state.tables.get(&it.table));

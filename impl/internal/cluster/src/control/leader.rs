@@ -7,6 +7,7 @@
 use super::Node;
 use super::Registry;
 use super::census::{Census, Evidence};
+use super::founding;
 use super::history::{HISTORY, Recorded};
 use super::messages::{Request, Response, decode, encode};
 use crate::peer_service::PeerService;
@@ -40,8 +41,6 @@ struct PlannerState {
     node: Node,
     term: Term,
     home_groups: u32,
-    /// The number of seeds in this node's configuration.
-    seeds: usize,
     /// The version of the cluster's settings that the planner follows.
     settings: Cell<u64>,
     started: Instant,
@@ -60,8 +59,9 @@ struct PlannerState {
     work: Notify,
 }
 
-/// Answers requests, and runs a planner whenever this node leads the control group.
-pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
+/// Answers requests, and runs a planner whenever this node leads the control group. If this node
+/// has founded the cluster, `founders` is the number of nodes that `init` has found.
+pub(super) async fn run(registry: Registry, policy: Policy, founders: u8) {
     let node = registry.node().clone();
     let current: Rc<RefCell<Option<Rc<PlannerState>>>> = Rc::default();
     let (serving, server) = (Rc::clone(&current), node.clone());
@@ -86,7 +86,6 @@ pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
                 node: node.clone(),
                 term,
                 home_groups: policy.home_groups,
-                seeds,
                 settings: Cell::new(0),
                 started: Instant::now(),
                 overview: RefCell::new(planner.overview(0).unwrap_or_default()),
@@ -98,6 +97,7 @@ pub(super) async fn run(registry: Registry, policy: Policy, seeds: usize) {
                 progress: Notify::new(),
                 work: Notify::new(),
             });
+            founding::begin(&mut state.planner.borrow_mut(), founders);
             state.follow_settings();
             current.replace(Some(Rc::clone(&state)));
             state.plan_until_deposed().await;
@@ -190,6 +190,7 @@ impl PlannerState {
             self.planner.borrow_mut().discover(GroupId::CONTROL, record);
         }
         while leading_term(&self.node) == Some(self.term) {
+            founding::advance(&mut self.planner.borrow_mut());
             let plan = self.planner.borrow_mut().plan(self.now());
             if let Some(plan) = plan {
                 let changes = self.planner.borrow().overview(self.overview.borrow().revision);
@@ -269,6 +270,17 @@ impl PlannerState {
         result.map_or_else(Response::Refused, answer)
     }
 
+    /// Returns whether the cluster has its first copies, after waiting for them for less long than a
+    /// requester waits for its answer.
+    async fn await_founded(&self) -> bool {
+        let is_founded = || founding::awaited(self.planner.borrow().state()).is_none();
+        let deadline = Instant::now() + super::ASK_TIMEOUT / 2;
+        while !is_founded() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        is_founded()
+    }
+
     /// Ends this planner so that a new era can begin. The `NotLeader` response makes the sender
     /// retry, and the retry reaches the next planner.
     fn begin_era(&self, era: Era) -> Response {
@@ -300,6 +312,10 @@ impl PlannerState {
             }
             Request::Refresh { .. } => Response::NotLeader(None),
             Request::Put { key, expected, bytes, known } => {
+                // The settings stay open, so that an operator can lower `copies`.
+                if key != agreed::KEY && !self.await_founded().await {
+                    return Response::Unknown;
+                }
                 let stored = |version| Response::Stored { version, changes: changes(known) };
                 self.change(|it| it.put(key, expected, bytes), stored).await
             }
@@ -367,7 +383,7 @@ impl PlannerState {
         {
             sleep(POLL_INTERVAL).await;
         }
-        let count = || Box::new(Census::of_planner(&self.planner.borrow(), self.seeds, evidence));
+        let count = || Box::new(Census::of_planner(&self.planner.borrow(), evidence));
         (!self.has_ended.get()).then(count)
     }
 

@@ -48,6 +48,8 @@ pub struct Registry(Rc<Shared>);
 struct Shared {
     node: Node,
     presumed: Vec<NodeRecord>,
+    /// Whether the cluster counts as lacking its first copies until the control plane has answered.
+    may_be_founding: Cell<bool>,
     overview: RefCell<Overview>,
     revision: watch::Sender<u64>,
     /// The history stored in `overview`, in decoded form.
@@ -76,6 +78,7 @@ impl Registry {
         let registry = Self(Rc::new(Shared {
             node,
             presumed,
+            may_be_founding: Cell::new(false),
             revision: watch::Sender::new(overview.revision),
             recorded: RefCell::new(recorded_in(&overview)),
             has_heard: Cell::new(false),
@@ -90,6 +93,10 @@ impl Registry {
 
     pub fn node(&self) -> &Node {
         &self.0.node
+    }
+
+    pub(super) fn may_be_founding(&self) -> &Cell<bool> {
+        &self.0.may_be_founding
     }
 
     /// Returns every node, in the order of their ids.

@@ -204,6 +204,9 @@ impl Service {
     ) -> Result<request::TableAnswer, ApiError> {
         let (home, is_new) =
             (self.router.home(name), matches!(operation, Operation::CreateTable(_)));
+        if is_new {
+            self.registry.await_founded().await?;
+        }
         let answer =
             self.router.write_in(home, operation).await?.ok_or_else(ApiError::outcome_unknown)?;
         if !is_new {

@@ -53,7 +53,7 @@ impl Alone {
         replace_settings(&configs)?;
         let is_first = is_new(&site, &configs, is_known)?;
         if is_first {
-            mark_founder(&configs[0].data_dir)?;
+            mark_founder(&configs[0].data_dir, 1)?;
         }
         let mut config = Config::load(&config_path(&site.data, 0), &flags_of_environment()?)?;
         config.checkpoint_bytes = config.checkpoint_bytes.min(CHECKPOINT_BYTES);

@@ -114,7 +114,7 @@ impl Cluster {
             started.push(Vec::new());
             let founds = is_new(site, configs, *is_known)?;
             if founds {
-                found(site)?;
+                found(site, first)?;
             }
             // An empty node starts after the others, because it needs a majority of them to join.
             let mut numbers: Vec<u8> = (0..if *is_known { nodes } else { first }).collect();
@@ -179,9 +179,9 @@ impl Cluster {
 }
 
 /// Founds a cluster on the first node, as `init` does on the node that it chooses.
-fn found(site: &Site) -> Result<(), Failure> {
+fn found(site: &Site, founders: u8) -> Result<(), Failure> {
     let config = Config::load(&config_path(&site.data, 0), &flags_of_environment()?)?;
-    mark_founder(&config.data_dir)?;
+    mark_founder(&config.data_dir, founders)?;
     store::create(&config)
 }
 

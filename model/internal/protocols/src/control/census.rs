@@ -13,6 +13,8 @@ use super::node_table::Health;
 use super::planner::Planner;
 use super::state::{GroupRecord, NodeState, Phase};
 use crate::host::{GroupId, Member, NodeId};
+use crate::keyspace::range::{KeyRange, covers_once};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use ringleader_core::quorum::Quorum;
 
@@ -162,6 +164,41 @@ impl Planner {
             return 1;
         };
         self.wanted_shape(if followed.is_some() { GroupId(0) } else { id }, *shape).storage
+    }
+
+    /// Returns whether every group of a new cluster has its copies, as far as the `founders` nodes
+    /// with which the cluster was meant to begin can hold them. Until then, the cluster must
+    /// acknowledge no write.
+    #[must_use]
+    pub fn has_first_copies(&self, founders: usize) -> bool {
+        let have_all_joined = self.state.nodes.len() >= founders;
+        self.state.groups.contains_key(&GroupId::CONTROL)
+            && self.census().all(|group| {
+                (have_all_joined || group.storage >= self.wanted_copies(group.id))
+                    && group.copies().count() >= founders.min(group.storage + group.logs)
+            })
+    }
+
+    /// Returns the tables whose partitions, or those of one of their indexes, do not cover each key
+    /// exactly once.
+    #[must_use]
+    pub fn miscovered_tables(&self) -> BTreeSet<u128> {
+        let mut ranges = BTreeMap::<_, Vec<KeyRange>>::new();
+        let groups = self.state.groups.values();
+        let running = groups.filter(|it| matches!(it.phase, Phase::Born | Phase::Running));
+        for extent in running.filter_map(|it| it.extent.as_ref()) {
+            ranges.entry((extent.table, &extent.index)).or_default().push(extent.descriptor.range);
+        }
+        // The partitions of a dropped table or index are deleted a few at a time.
+        for (table, index) in
+            self.observed.range(..GroupId::CONTROL).flat_map(|it| it.1.vanished.keys())
+        {
+            ranges.remove(&(*table, index));
+        }
+        ranges
+            .into_iter()
+            .filter_map(|(key, ranges)| (!covers_once(ranges)).then_some(key.0))
+            .collect()
     }
 
     /// The health of a node, and whether it has ever reported to this planner.

@@ -88,6 +88,15 @@ impl KeyRange {
     }
 }
 
+/// Returns whether every token is in exactly one of the ranges.
+#[must_use]
+pub fn covers_once(mut ranges: alloc::vec::Vec<KeyRange>) -> bool {
+    ranges.sort_unstable_by_key(|it| it.first);
+    let ends = ranges.first().zip(ranges.last()).map(|(low, high)| (low.first, high.last));
+    ends == Some((Token(0), Token(u128::MAX)))
+        && ranges.windows(2).all(|it| it[0].is_followed_by(it[1]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
