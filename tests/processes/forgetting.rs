@@ -64,7 +64,6 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
 
     cluster.expect(keep, 0, "may be lost");
     let _third = cluster.start(2, &[]);
-    assert_eq!(cluster.call(2, "Scan", &scan)["Count"], 1);
     assert_eq!(cluster.status(2)["id"], 65);
     let _second = cluster.start(1, &[]);
     cluster.await_health(0, "an outdated store on node 65");
@@ -73,6 +72,7 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
         cluster.expect(&line, 0, "outdated store, whose groups will be checked: 65");
     });
     cluster.await_health(0, "\"healthy\"");
+    assert_eq!(cluster.call(2, "Scan", &scan)["Count"], 1);
     assert!(!cluster.path("data-2/kept.txt").exists());
 }
 

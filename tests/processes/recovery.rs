@@ -1,7 +1,8 @@
 //! `ringleader recover` on real processes.
 
-use crate::cluster::{Cluster, KEYS, eventually, until};
+use crate::cluster::{Cluster, KEYS, Node, eventually, until};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 const TABLES: [(&str, usize); 2] = [("small", 2), ("large", 24)];
 
@@ -64,6 +65,7 @@ fn the_last_of_three_nodes_returns_everything_that_it_had() {
     cluster.expect(&recover("--lost 64,65 --yes"), 0, "The cluster has recovered");
 
     assert_eq!(contents(&cluster, 0), before);
+    cluster.await_health(0, "`copies` is 3 and the cluster has 1 node");
     assert!(
         eventually(|| cluster.route(0, "GET /kv/carts/alice?r=1")).to_string().contains("bWlsaw==")
     );
@@ -92,4 +94,51 @@ fn a_recovery_needs_a_signature() {
         cluster.endpoint(0)
     );
     until(|| cluster.run(&signed).1.contains("the cluster has no node 7"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_recovery_continues_one_of_two_histories() {
+    let cluster =
+        Cluster::new(3, "election_timeout_ms = 1000\nsplit_bytes = 4096\njoin_timeout = 0");
+    let nodes = [0, 1, 2].map(|id| cluster.enroll(id, &[]));
+    cluster.create_table("songs");
+    let partitions = || {
+        let list = eventually(|| cluster.route(0, "GET /ringleader/partitions"));
+        list["partitions"].as_array().unwrap().len()
+    };
+    let fill = |numbers: std::ops::Range<usize>, wanted: usize| {
+        numbers.for_each(|it| put(&cluster, "songs", it));
+        until(|| partitions() >= wanted);
+    };
+    fill(0..20, 2);
+    nodes.into_iter().for_each(Node::stop);
+    (0..2).for_each(|id| cluster.copy(&format!("data-{id}"), &format!("old-{id}")));
+    let nodes = [0, 1, 2].map(|id| cluster.start(id, &[]));
+    fill(100..140, 5);
+    nodes.into_iter().for_each(Node::stop);
+
+    (0..2).for_each(|id| cluster.copy(&format!("old-{id}"), &format!("data-{id}")));
+    let outdated = [0, 1].map(|id| cluster.start(id, &[]));
+    fill(200..240, 5);
+    let _third = cluster.start(2, &[]);
+    until(|| (0..2).all(|id| cluster.path(format!("data-{id}/forgotten.toml")).exists()));
+    drop(outdated);
+    let _kept = [0, 1].map(|id| {
+        cluster.expect(&format!("recover --config {id}.toml --keep-store"), 0, "may be lost");
+        cluster.start(id, &[])
+    });
+    let recover = format!("recover --yes --endpoint {}", cluster.endpoint(0));
+    eventually(|| match cluster.run(&recover) {
+        (0, said) if said.contains("The cluster has recovered") => Ok(()),
+        (_, said) => Err(said),
+    });
+    cluster.await_health(0, "\"healthy\"");
+    let page = cluster.call(0, "Scan", &json!({"TableName": "songs", "ConsistentRead": true}));
+    let id = |item: &Value| item["id"]["S"].as_str().unwrap().parse().unwrap();
+    let kept: BTreeSet<usize> = page["Items"].as_array().unwrap().iter().map(id).collect();
+    assert!(
+        [100..140, 200..240].into_iter().any(|it| kept == (0..20).chain(it).collect()),
+        "{kept:?}"
+    );
 }

@@ -21,6 +21,11 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.local.change_host(|host| host.set_recovering(filter));
     }
 
+    /// Makes the local replicas ignore their peers, or ends that.
+    pub fn set_isolated(&self, is_isolated: bool) {
+        self.0.local.change_host(|host| host.set_isolated(is_isolated));
+    }
+
     /// Makes the local replica of a group append a forced configuration. Returns without waiting
     /// for the effect.
     pub async fn force(&self, group: GroupId, force: Force) {

@@ -132,6 +132,8 @@ pub struct Host<S: ReplicatedState> {
     recorder: Option<Box<Recorder>>,
     /// The filter that decides which writes are accepted. It is set only during a recovery.
     write_filter: Option<WriteFilter>,
+    /// Whether the replicas ignore their peers, because the store is outdated and awaits a recovery.
+    is_isolated: bool,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type's documentation covers all methods")]

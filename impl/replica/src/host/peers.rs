@@ -19,6 +19,7 @@ impl<S: ReplicatedState> Host<S> {
     /// When the store has failed.
     pub fn receive(&mut self, now: Now, from: NodeId, packet: Packet) -> Result<(), StateError> {
         match packet {
+            Packet::Raft(..) | Packet::Roster(..) | Packet::Sleep(..) if self.is_isolated => Ok(()),
             Packet::Raft(envelope, message) => self.on_message(now, from, envelope, message),
             Packet::Roster(group, peer_list) => {
                 if self.peer_list(group).is_some_and(|ours| ours.version > peer_list.version) {

@@ -19,6 +19,11 @@ impl<S: ReplicatedState> Host<S> {
         self.write_filter = filter;
     }
 
+    /// Makes all replicas ignore their peers, or ends that. Their groups treat this like a cut link.
+    pub fn set_isolated(&mut self, is_isolated: bool) {
+        self.is_isolated = is_isolated;
+    }
+
     /// Returns whether a recovery is in progress.
     #[must_use]
     pub fn is_recovering(&self) -> bool {

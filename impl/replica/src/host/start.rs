@@ -140,6 +140,7 @@ impl<S: ReplicatedState> Host<S> {
             scratch: Vec::new(),
             recorder: None,
             write_filter: None,
+            is_isolated: false,
         }
     }
 

@@ -229,6 +229,12 @@ fn describe(plan: &Plan) -> String {
             list(&plan.outdated_nodes)
         ));
     }
+    if !plan.other_history.is_empty() {
+        lines.push(format!(
+            "Nodes whose replicas are replaced, with any writes that only they hold: {}",
+            list(&plan.other_history)
+        ));
+    }
     if !plan.forced_groups.is_empty() {
         lines.push("\nThese groups continue from one survivor:".to_owned());
         lines.push("    group  voters left  from node  last entry      items  holds".to_owned());

@@ -11,6 +11,7 @@
 
 mod groups;
 mod history;
+mod two_histories;
 
 use groups::{Group, HOME, Items, Part, TOKENS};
 use history::Event;
@@ -48,6 +49,12 @@ pub(crate) fn specs() -> Vec<Spec> {
         spec("recovery-plan-schemas", Bounds { forks: 2, schema_changes: 2, ..one_table }),
         spec("recovery-plan-upgrade", Bounds { old_tables: 2, ..three_tables }),
         spec("recovery-plan-twice", Bounds { losses: 2, ..three_tables }),
+        two_histories::spec(Bounds {
+            forks: 4,
+            split_points: 3,
+            has_deletions: false,
+            ..one_table
+        }),
     ]
 }
 

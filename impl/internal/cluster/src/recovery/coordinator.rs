@@ -1,7 +1,8 @@
 //! The coordinator, which executes the steps of a recovery. Each round derives the next steps from
 //! a new survey, so a recovery can be restarted after an interruption at any point. The phases are:
 //!
-//! 1. Every survivor durably fences the lost nodes and pauses the control plane.
+//! 1. Every survivor durably fences the lost nodes and pauses the control plane. If the
+//!    survivors hold two histories, the replicas of one are deleted.
 //! 2. Each group without a majority gets a forced configuration, and elects a leader.
 //! 3. Every group commits an entry, which ensures that no fork is in progress.
 //! 4. The trees formed by each table's forks (its detach and its splits) are repaired.
@@ -120,6 +121,8 @@ impl Coordinator<'_> {
                     .map(|it| (id, it)),
             );
         }
+        self.delete_strangers(&first).await?;
+        // Storing the attempt a second time lets the outdated nodes take part in their groups.
         self.publish(&first).await?;
         let mut seen = BTreeSet::new();
         while let Err(unfinished) = self.round(&first).await {
@@ -146,6 +149,11 @@ impl Coordinator<'_> {
         if survey.is_changing {
             return Err("waiting for new replicas to start".to_owned().into());
         }
+        // A replica may reveal another history only when it applies the rest of its log.
+        if !survey.strangers.is_empty() {
+            self.delete_strangers(survey).await?;
+            return Err("deleting the replicas of another history".to_owned().into());
+        }
         let leaders = self.elect(survey).await?;
         if !self.has_passed_barrier {
             // Write the cluster's identity to group 0 instead of a no-op, because a recreated group
@@ -166,6 +174,12 @@ impl Coordinator<'_> {
         let recovery::Plan { steps, reached, .. } =
             recovery::plan(&holdings, self.attempt.recovery.floor());
         if steps.is_empty() {
+            if let Some((home, position)) = recovery::miscovered(&holdings) {
+                let name = name_of(&leaders[&home].parts[position].info);
+                return Err(Unfinished::Fails(format!(
+                    "the partitions of {name} do not cover each key once; restore it from a backup"
+                )));
+            }
             return Ok(self.rebuild(survey, &leaders, &reached, state).await?);
         }
         let used = survey.groups.keys().chain(steps.keys()).map(|it| it.0 + 1);
@@ -179,6 +193,20 @@ impl Coordinator<'_> {
         );
         self.repair((survey, &leaders, &recovery::fates(&holdings)), steps).await?;
         Err(detail.into())
+    }
+
+    /// Stores the attempt on every survivor, and then deletes the replicas of a history that is not
+    /// continued. The control plane replaces them after the recovery.
+    async fn delete_strangers(&mut self, survey: &Survey) -> Result<(), String> {
+        let mut steps = Vec::new();
+        for (&id, (nodes, peers)) in &survey.strangers {
+            self.rewind(survey, id);
+            let kept = survey.groups[&id].0.iter().map(|it| it.raft.member.node);
+            let all = nodes.iter().copied().chain(kept);
+            steps.extend(all.map(|node| (node, Request::Peers(id, peers.clone()))));
+        }
+        self.publish(survey).await?;
+        self.take(steps).await
     }
 
     /// Returns the leader of each group that has a survivor. If some groups have no leader yet,

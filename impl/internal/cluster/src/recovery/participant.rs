@@ -4,6 +4,10 @@
 //! While an attempt is open, the node runs no planner and executes no orders, even after a restart.
 //! The reason is that the control plane's state may be outdated until the coordinator has rebuilt
 //! it.
+//!
+//! A node with an outdated store keeps out of its groups until a recovery has chosen a history. It
+//! may hold other entries, or even another partition, under the same ids as its peers, and Raft would
+//! mix the two.
 
 use super::coordinator::{self, VALUE};
 use super::messages::RangeReports;
@@ -65,7 +69,7 @@ pub fn start(registry: &Registry, router: &Router, config: &Config, notices: &No
     let node = registry.node();
     let is_outdated = node.store().is_some() && files().exists(&config.data_dir.join(aside::KEPT));
     let message =
-        "it runs with an outdated store that an operator has kept; run `ringleader recover`";
+        "it has an outdated store that an operator has kept, and waits for `ringleader recover`";
     let holdings = RangeReports {
         has_archive: config.archive.is_some(),
         has_regions: config.other_regions().is_ok_and(|it| !it.is_empty()),
@@ -88,6 +92,7 @@ pub fn start(registry: &Registry, router: &Router, config: &Config, notices: &No
     if let Some(attempt) = store.record(RECORD).and_then(|it| decode(&it)) {
         participant.adopt(attempt);
     }
+    node.set_isolated(is_outdated);
     fenced::listen(node, config.data_dir.clone());
     node.serve(PeerService::Recovery.into(), move |from, request| {
         let participant = Rc::clone(&participant);
@@ -209,6 +214,7 @@ impl Participant {
     }
 
     async fn store(&self, attempt: Attempt) -> Result<(), String> {
+        let is_repeated = self.attempt.borrow().recovery.number == attempt.recovery.number;
         self.adopt(attempt.clone());
         if *self.attempt.borrow() != attempt {
             return Err(format!("node {} takes part in another recovery", self.node.id()));
@@ -220,8 +226,9 @@ impl Participant {
             self.node.store_progress().await;
         }
         // Remove the marker of the outdated store. The durable attempt has taken over its role, by
-        // listing the groups that the store may have rewound.
-        if attempt.is_open && self.outdated.borrow().is_some() {
+        // listing the groups that the store may have rewound. The coordinator repeats the attempt
+        // once it has deleted the replicas of the other history.
+        if attempt.is_open && is_repeated && self.outdated.borrow().is_some() {
             let data_dir = self.data_dir.clone();
             let removed =
                 blocking(Work::Write, move || aside::remove(&data_dir, aside::KEPT)).await;
@@ -229,6 +236,7 @@ impl Participant {
                 format!("node {} cannot remove {}: {error}", self.node.id(), aside::KEPT)
             })?;
             self.outdated.take();
+            self.node.set_isolated(false);
         }
         Ok(())
     }

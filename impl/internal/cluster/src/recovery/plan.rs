@@ -37,6 +37,9 @@ pub struct Plan {
     /// The nodes whose outdated stores an operator has kept. Each of their groups may have lost entries.
     #[serde(default)]
     pub outdated_nodes: BTreeSet<NodeId>,
+    /// The nodes with replicas of a history that is not continued. Those replicas are deleted.
+    #[serde(default)]
+    pub other_history: BTreeSet<NodeId>,
     /// The stores that survivors have set aside. They may hold data that no replica has.
     #[serde(default)]
     pub set_aside: Vec<(NodeId, String)>,
@@ -77,6 +80,7 @@ impl Plan {
             survivors: survey.nodes.keys().copied().collect(),
             resumes: survey.attempt().is_open,
             outdated_nodes: survey.outdated_nodes(),
+            other_history: survey.strangers.values().flat_map(|it| &it.0).copied().collect(),
             set_aside: holdings()
                 .flat_map(|(&node, it)| it.set_aside.iter().map(move |it| (node, it.clone())))
                 .collect(),
@@ -148,6 +152,7 @@ impl Plan {
     pub fn is_needed(&self) -> bool {
         self.resumes
             || !self.outdated_nodes.is_empty()
+            || !self.other_history.is_empty()
             || self.rebuilds_control
             || !self.stale_partitions.is_empty()
             || !self.forced_groups.is_empty()

@@ -7,7 +7,7 @@ use ringleader_core::ids::Term;
 use ringleader_protocols::control::{NodeState, Overview};
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use ringleader_protocols::recovery::{
-    Survivor, Verdict, decide, force, newest_peers, strangers, usable,
+    Holder, Survivor, Verdict, decide, force, newest_peers, peers_without, strangers, usable,
 };
 use ringleader_system::task::concurrently;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,13 +32,14 @@ impl Group {
     }
 
     pub(super) fn verdict(&self) -> Verdict {
-        // A replica that holds a different partition under this group's id is only marked as
-        // halted, and really keeps running. If it is the leader, the others would never hold an
-        // election, so a configuration must be forced.
-        let is_led_by_stranger = self.0.iter().any(|it| {
-            it.raft.is_halted && it.is_settled_leader && Some(it.raft.term) == self.latest_term()
+        let survivors = self.survivors();
+        // The strangers that were taken off the peer list must leave the configuration too, even if
+        // the others have a majority.
+        let best = usable(&survivors).filter(|it| it.has_state()).max_by_key(|it| it.end);
+        let has_unlisted_voter = best.zip(newest_peers(&survivors)).is_some_and(|(best, peers)| {
+            best.members.voters.iter().any(|it| peers.in_slot(it).is_none())
         });
-        if is_led_by_stranger { force(&self.survivors()) } else { decide(&self.survivors()) }
+        if has_unlisted_voter { force(&survivors) } else { decide(&survivors) }
     }
 
     pub(super) fn latest_term(&self) -> Option<Term> {
@@ -88,6 +89,9 @@ pub(super) struct Survey {
     pub(super) is_changing: bool,
     /// The `RangeReports` of each node. Only the first survey asks for them.
     pub(super) holdings: BTreeMap<NodeId, RangeReports>,
+    /// For each group with replicas of a history that is not continued, their nodes, and the peer
+    /// list without them. `groups` looks as if all replicas had received that list.
+    pub(super) strangers: BTreeMap<GroupId, (Vec<NodeId>, PeerList)>,
 }
 
 impl Survey {
@@ -131,12 +135,13 @@ impl Survey {
                 .filter(|it| !lost.contains(it) && !fenced.contains(it) && !is_drained(it))
                 .collect();
         }
-        survey.exclude_strangers();
         for &other in survey.nodes.keys() {
-            if let Ok(Response::Holdings(holdings)) = ask(node, other, &Request::Holdings).await {
-                survey.holdings.insert(other, holdings);
-            }
+            let Response::Holdings(holdings) = ask(node, other, &Request::Holdings).await? else {
+                return Err(not_understood(other));
+            };
+            survey.holdings.insert(other, holdings);
         }
+        survey.exclude_strangers();
         // A lost node may have joined while the survivors were cut off, so an unknown id is an
         // error only if no node can have had it.
         let known = survey.known_nodes();
@@ -185,15 +190,36 @@ impl Survey {
         Ok(())
     }
 
-    /// Marks as halted each replica that holds a partition that no parent has forked, if another
-    /// replica with the same group id holds a forked one.
+    /// Chooses one history, and moves the replicas of any other from `groups` to `strangers`.
     fn exclude_strangers(&mut self) {
-        let replicas = self.groups.values().flat_map(Group::storage);
-        let parts: Vec<_> = replicas.clone().map(|it| (it.group, self.parts_of(it))).collect();
-        let found = replicas.zip(strangers(&parts)).filter(|it| it.1);
-        let found: Vec<_> = found.map(|(it, _)| (it.group, it.raft.member.node)).collect();
-        for replica in self.groups.values_mut().flat_map(|it| &mut it.0) {
-            replica.raft.is_halted |= found.contains(&(replica.group, replica.raft.member.node));
+        let outdated = self.outdated_nodes();
+        let is_outdated = |it: &Replica| outdated.contains(&it.raft.member.node);
+        let replicas =
+            self.groups.values().flat_map(Group::storage).filter(|it| it.raft.has_state());
+        let holders = replicas.clone().map(|it| Holder {
+            group: it.group,
+            end: it.raft.end,
+            is_outdated: is_outdated(it),
+            parts: self.parts_of(it),
+        });
+        let mut found = BTreeMap::<GroupId, Vec<NodeId>>::new();
+        for (it, _) in replicas.zip(strangers(&holders.collect::<Vec<_>>())).filter(|it| it.1) {
+            found.entry(it.group).or_default().push(it.raft.member.node);
+        }
+        for (id, mut nodes) in found {
+            let Some(group) = self.groups.get_mut(&id) else { continue };
+            // A replica without a state may still have entries of the other history in its log.
+            let kept: Vec<_> =
+                group.storage().into_iter().filter(|it| it.raft.has_state()).collect();
+            let side =
+                kept.into_iter().find(|it| !nodes.contains(&it.raft.member.node)).map(is_outdated);
+            let others =
+                group.0.iter().filter(|it| !it.raft.has_state() && Some(is_outdated(it)) != side);
+            nodes.extend(others.map(|it| it.raft.member.node));
+            let peers = peers_without(&group.survivors(), &nodes);
+            group.0.retain(|it| !nodes.contains(&it.raft.member.node));
+            group.0.iter_mut().for_each(|it| it.raft.peers = peers.clone());
+            self.strangers.insert(id, (nodes, peers));
         }
     }
 

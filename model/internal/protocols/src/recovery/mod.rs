@@ -1,7 +1,7 @@
 //! Recovery from the permanent loss of a majority. A recovery gives up Raft's guarantee that
 //! committed entries survive, so only an operator can start one.
 //!
-//! [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
+//! [`strangers`] chooses one history if there are two. [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
 //! on the owner of each token, and [`Rebuild`] makes the control plane's state agree with the groups.
 //!
 //! * `RECOVER-1` the chosen replica has a state, and holds every entry that was committed in the
@@ -21,22 +21,24 @@
 //! * `RECOVER-9` a name belongs to the latest remaining table with that name, and a table does not
 //!   come back if a survivor has applied its deletion.
 //! * `RECOVER-10` [`lost_ranges`] predicts exactly the tokens of that table that end up empty.
+//! * `RECOVER-11` if outdated nodes have written a second history, a table continues from one of the
+//!   two as a whole, and no replica of the other one remains in its groups.
 
 mod fates;
+mod histories;
 mod holding;
 mod losses;
 mod rebuild;
-mod reused_ids;
 mod steps;
 mod survivors;
 
 pub use fates::{Fate, fates};
+pub use histories::{Holder, miscovered, strangers};
 pub use holding::{Part, PartId, RangeReport, RangeReports, Source};
 pub use losses::lost_ranges;
 pub use rebuild::Rebuild;
-pub use reused_ids::strangers;
 pub use steps::{Plan, Step, plan};
-pub use survivors::{Force, Survivor, Verdict, decide, force, newest_peers, usable};
+pub use survivors::{Force, Survivor, Verdict, decide, force, newest_peers, peers_without, usable};
 
 use crate::history::Era;
 use crate::host::{NodeId, PeerList};

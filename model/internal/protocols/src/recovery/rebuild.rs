@@ -87,11 +87,10 @@ impl<'r> Rebuild<'r> {
                 .with_founders(leader.founders);
         }
         let old = self.state.groups.get(&id);
-        let former = peers
-            .membership()
-            .voters
-            .iter()
-            .chain(old.into_iter().flat_map(|it| it.retired.iter()));
+        let former = peers.membership().voters.iter().chain(
+            old.into_iter()
+                .flat_map(|it| it.retired.iter().chain(it.roster.membership().voters.iter())),
+        );
         peers
             .members
             .retain(|it| voters.contains(it.slot) || !self.recovery.fenced.contains(&it.node));

@@ -44,7 +44,8 @@ impl Survivor {
 
     /// Returns whether the replica holds the group's state. A log replica does not, and neither
     /// does a new replica that has received nothing.
-    fn has_state(&self) -> bool {
+    #[must_use]
+    pub fn has_state(&self) -> bool {
         !self.is_log && (self.end.index > LogIndex::ZERO || self.is_voter_of(self))
     }
 
@@ -116,6 +117,21 @@ pub fn usable(survivors: &[Survivor]) -> impl Iterator<Item = &Survivor> + Clone
         let listed = peers.and_then(|peers| peers.on_node(it.member.node));
         !it.is_halted && listed.map(Member::peer_id) == Some(it.member.peer_id())
     })
+}
+
+/// Returns the group's next peer list, which no longer has these nodes. Their replicas are deleted
+/// when they receive it.
+#[must_use]
+pub fn peers_without(survivors: &[Survivor], nodes: &[NodeId]) -> PeerList {
+    let mut peers = newest_peers(survivors).cloned().unwrap_or_default();
+    if let Some(any) = survivors.first().filter(|_| peers.version == 0) {
+        // A home group that still has its listed members has no list yet.
+        let members = survivors.iter().map(|it| it.member).collect();
+        peers = PeerList::new(0, members).with_founders(any.founders);
+    }
+    peers.version += 1;
+    peers.members.retain(|it| !nodes.contains(&it.node));
+    peers
 }
 
 fn slots<'a>(survivors: impl Iterator<Item = &'a Survivor>) -> ReplicaSet {
