@@ -285,7 +285,7 @@ def test_an_archive_in_s3_outlives_an_outage_and_all_nodes(tmp_path, s3):
     with closing(Cluster(tmp_path / "new", program(), 'region = "elsewhere"', *flags)) as new:
         new.found(5)
         node = new.nodes[4]
-        command("restore", *flags, f"--endpoint=http://{node.address}")
+        command("restore", *flags, "--allow-older", f"--endpoint=http://{node.address}")
         assert insist(node, "ListTables")["TableNames"] == [bank.TABLE, "books", "imported"]
         assert contents(node, "books") == contents(node, "books", IndexName="local") == books
         assert contents(node, "imported") == imported

@@ -161,7 +161,7 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
 fn an_archive_of_version_1_is_restored_and_overwrites_nothing() {
     let cluster = &with_fixture(ARCHIVE);
     let _node = cluster.enroll(0, &[]);
-    restore(cluster, "--no-settings", 0, "3 restored, 1 skipped, 0 failed");
+    restore(cluster, "--no-settings --allow-older", 0, "3 restored, 1 skipped, 0 failed");
     let time = fs::read_to_string(cluster.path("time")).unwrap();
     restore(cluster, &format!("--table orders --time {time} --as middle"), 0, "3 items");
     restore(cluster, "--backup early --as early", 0, "2 items");
@@ -201,7 +201,7 @@ fn damage_is_named_and_never_restored() {
     flip(&journal);
     flip(&keys);
     fs::remove_file(&items).unwrap();
-    let restoring = format!("restore --endpoint {}", cluster.endpoint(0));
+    let restoring = format!("restore --allow-older --endpoint {}", cluster.endpoint(0));
     for action in ["verify", "copy --to copy", &restoring] {
         let (code, said) = cluster.run(&format!("backup {action} --archive archive"));
         let is_named = |path: &&PathBuf| said.contains(path.to_str().unwrap());
@@ -239,7 +239,12 @@ fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
     cluster.expect("backup verify --archive copy", 1, "1 damaged or missing");
     cluster.expect(copy, 0, " 1 of them copied");
     fs::remove_dir_all(cluster.path("archive")).unwrap();
-    backup(cluster, "restore --archive copy --deleted --credentials keys", 0, "4 restored");
+    backup(
+        cluster,
+        "restore --archive copy --deleted --allow-older --credentials keys",
+        0,
+        "4 restored",
+    );
 }
 
 #[test]
@@ -397,9 +402,6 @@ fn by_default_all_tables_are_restored_to_one_time() {
         lost.call(0, "TransactWriteItems", &json!({"TransactItems": puts}));
     };
     transfer("a");
-    // The common restore time of the tables lags two seconds behind the last check of an idle
-    // table.
-    std::thread::sleep(std::time::Duration::from_millis(2_100));
     for table in ["debit", "credit", "debit"] {
         await_present(&lost, table);
     }
@@ -440,9 +442,8 @@ fn a_table_whose_history_has_a_gap_is_not_taken_for_idle() {
 /// Restores all tables, and returns the field `member` of the JSON report for each table, by table
 /// name.
 fn restored(cluster: &Cluster, member: &str) -> Value {
-    let endpoint = cluster.endpoint(0);
-    let (code, said) =
-        cluster.run(&format!("backup restore --archive archive --json --endpoint {endpoint}"));
+    let line = "backup restore --archive archive --allow-older --json";
+    let (code, said) = cluster.run(&format!("{line} --endpoint {}", cluster.endpoint(0)));
     assert_eq!(code, 0, "{said}");
     let document: Value =
         serde_json::from_str(said.lines().find(|it| it.starts_with('{')).unwrap()).unwrap();
@@ -451,7 +452,7 @@ fn restored(cluster: &Cluster, member: &str) -> Value {
 }
 
 #[test]
-fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
+fn a_table_that_has_only_an_older_backup_is_restored_only_on_request() {
     let lost = Cluster::new(1, ARCHIVE);
     let node = lost.enroll(0, &[]);
     lost.create_table("plain");
@@ -463,7 +464,9 @@ fn a_table_that_has_only_an_older_backup_gets_a_warning_in_every_run() {
     let new = Cluster::new(1, ARCHIVE);
     fs::rename(lost.path("archive"), new.path("archive")).unwrap();
     let _node = new.enroll(0, &[]);
-    restore(&new, "", 0, "it is behind, and may lack writes up to");
+    restore(&new, "", 1, "may be split; --allow-older accepts that");
+    assert_eq!(new.call(0, "ListTables", &json!({}))["TableNames"], json!(["orders"]));
+    restore(&new, "--allow-older", 0, "it is behind, and may lack writes up to");
     assert_eq!(restored(&new, "may_split"), json!({"orders": false, "plain": true}));
 }
 
@@ -493,7 +496,12 @@ fn a_restored_replica_of_a_global_table_says_that_it_no_longer_replicates() {
 
 fn assert_names_replicas(cluster: &Cluster) {
     let _node = cluster.enroll(0, &[]);
-    restore(cluster, "--no-settings", 0, "it was a replica of a global table with east");
+    restore(
+        cluster,
+        "--no-settings --allow-older",
+        0,
+        "it was a replica of a global table with east",
+    );
     let expected = json!({"backup": ["east"], "local": [], "series": ["east"]});
     assert_eq!(restored(cluster, "replicas"), expected);
 }
@@ -510,7 +518,7 @@ fn a_region_warns_that_an_earlier_release_has_recorded_no_replicas() {
     let [_, west] = regions::configure("http", ARCHIVE);
     unpack_fixture("archive-v1", &west.path(""));
     let _node = west.enroll(0, &[]);
-    restore(&west, "--table plain", 0, "does not say whether it was a global table");
+    restore(&west, "--table plain --allow-older", 0, "does not say whether it was a global table");
 }
 
 #[test]

@@ -86,6 +86,7 @@ pub fn refusal_text(refusal: Refusal, all: &[Source], wanted_ms: Option<u64>) ->
         Refusal::Damaged(at, unix_ms) => {
             format!("{}, and it may describe a later state; {}", all[at].damage[0], older(unix_ms))
         }
+        Refusal::Split(note) => format!("{}; --allow-older accepts that", note_text(note)),
         Refusal::NotRestorable(unix_ms) => {
             format!("{} is not restorable; {}", wanted.unwrap_or_default(), older(unix_ms))
         }

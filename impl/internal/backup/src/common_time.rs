@@ -3,11 +3,12 @@
 use super::coordinator::Coordinator;
 use super::groups::Walk;
 use super::records::Series;
+use super::table::Task;
 use futures_util::{StreamExt, stream};
 use ringleader_cluster::clock::unix_ms;
-use ringleader_cluster::router::Consistency;
 use ringleader_item::TableId;
 use ringleader_protocols::backup::common_time::{NAMED_MAX, Peer, record, worth_a_look};
+use ringleader_table::backup::Phase;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -48,13 +49,16 @@ impl Walk {
 impl Coordinator {
     /// Returns the common time and the other tables to name in a round's manifest. The table `own`
     /// must have just sealed `sealed_ms` and settled its transactions.
+    ///
+    /// The periodic round of an idle table has nothing new to agree on, so it lets the other tables
+    /// sleep.
     pub(super) async fn common_time(
         &self,
-        own: TableId,
+        (own, task): (TableId, &Task),
         sealed_ms: u64,
     ) -> (u64, Vec<(TableId, u64)>) {
         let (wanted_ms, behind) = worth_a_look(sealed_ms, &self.peers(own));
-        let looks = stream::iter(behind)
+        let looks = stream::iter(behind.into_iter().filter(|_| !task.is_resting.get()))
             .for_each_concurrent(TABLES_AT_ONCE, |id| self.look_whether_idle(id, wanted_ms));
         let _ = timeout(LOOK_MAX, looks).await;
         record(sealed_ms, &self.peers(own), NAMED_MAX)
@@ -73,26 +77,24 @@ impl Coordinator {
                 end_ms: series.and_then(|it| Some(it.window?.to_ms)),
                 is_at_rest: series.is_some_and(Series::is_at_rest),
                 written_ms: series.map_or(0, |it| it.written_ms),
-                idle_ms: self.task(table.id).map_or(0, |it| it.idle_ms.get()),
+                idle_ms: self.task(table.id).map_or(0, |it| it.sealed_idle_ms.get()),
             }
         });
         peers.collect()
     }
 
-    /// Checks whether a table's journals are empty, and if so records that the archive has the
-    /// table's writes up to `wanted_ms`. This is safe because a transaction that another table has
-    /// archived by that time has left a lock or a record in this table. The reads go to any
-    /// replica, so they wake no group.
+    /// Seals `wanted_ms` in a resting table, and records that the archive has the table's writes up to
+    /// that time if its journals are empty. A read would not do, because a transaction with an
+    /// earlier timestamp may still be on its way to the table.
     async fn look_whether_idle(&self, id: TableId, wanted_ms: u64) {
-        let (Some(name), now_ms) =
-            (self.backup_catalog.documents().tables.get(&id).map(|it| it.name.clone()), unix_ms())
-        else {
-            return;
-        };
-        let backups = &*self.backups;
-        let walk = backups
-            .walk(&name, &|group| Box::pin(backups.status(group, id, Consistency::Eventual)))
-            .await;
+        let Some(table) = self.backup_catalog.table(id) else { return };
+        let Some(series) = table.series.filter(Series::is_at_rest) else { return };
+        // Do not pass on a time that a wrong clock has left in another table.
+        let until_ms = wanted_ms.min(unix_ms());
+        let seal = |group| self.backups.change(group, self.sealing(group, &series, until_ms));
+        let walk = self.backups.walk(&table.name, &|group| Box::pin(seal(group))).await;
+        let mut journals = walk.groups.values().map(|it| (it.journal.series, it.journal.phase));
+        let is_sealed = journals.all(|it| it == (series.id.number, Phase::Open));
         // The journals may be empty only because a round has just taken their records, so check
         // that the series is at rest.
         let is_at_rest = self
@@ -101,9 +103,9 @@ impl Coordinator {
             .tables
             .get(&id)
             .and_then(|it| it.series.as_ref())
-            .is_some_and(Series::is_at_rest);
-        if let Some(task) = self.task(id).filter(|_| walk.is_quiet() && is_at_rest) {
-            task.idle_ms.update(|it| it.max(now_ms).max(wanted_ms));
+            .is_some_and(|it| it.id == series.id && it.is_at_rest());
+        if let Some(task) = self.task(id).filter(|_| is_sealed && walk.is_quiet() && is_at_rest) {
+            task.sealed_idle_ms.update(|it| it.max(until_ms));
         }
     }
 }

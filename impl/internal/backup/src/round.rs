@@ -152,7 +152,8 @@ impl Coordinator {
         if series.uncopied.is_empty() {
             series.timeline.end_copy();
         }
-        let (common_ms, others) = self.common_time(table.id, series.timeline.sealed_ms).await;
+        let (common_ms, others) =
+            self.common_time((table.id, task), series.timeline.sealed_ms).await;
         series.common_ms = common_ms;
         series.unpublished = Some(Box::new(Round {
             table_arn: self.backups.service.place.table(&table.name),
@@ -255,6 +256,17 @@ impl Coordinator {
         walk
     }
 
+    /// Returns the command that seals a time in one group of a series.
+    pub(super) fn sealing(&self, group: GroupId, series: &Series, until_ms: u64) -> Operation {
+        Operation::Seal {
+            series: series.id,
+            until_ms,
+            sealed_ms: series.timeline.sealed_ms,
+            archived: series.archived(group),
+            bytes_max: self.backups.backlog_bytes,
+        }
+    }
+
     /// Seals a time in one group, and waits for the transactions that can still write before it.
     async fn seal(
         &self,
@@ -263,13 +275,7 @@ impl Coordinator {
         until_ms: u64,
         unsettled: &Cell<Option<GroupId>>,
     ) -> Visited {
-        let seal = Operation::Seal {
-            series: series.id,
-            until_ms,
-            sealed_ms: series.timeline.sealed_ms,
-            archived: series.archived(group),
-            bytes_max: self.backups.backlog_bytes,
-        };
+        let seal = self.sealing(group, series, until_ms);
         let Some(first) = self.backups.change(group, seal.clone()).await? else { return Ok(None) };
         let mut retries = Retries::default();
         if first.holders.is_empty() {

@@ -58,8 +58,13 @@ pub(super) struct Task {
     /// The start time of the first step in the current run of failures.
     failing_since: Cell<Option<Instant>>,
     pub(super) deletion: RefCell<super::expiry::Deletion>,
-    /// The last time at which the archive was seen to have every write.
+    /// The last time at which some replicas had no write that the archive lacks. They may have been
+    /// behind, so this is only reported.
     pub(super) idle_ms: Cell<u64>,
+    /// The last time that another table's round has sealed in this table, and found no write before.
+    pub(super) sealed_idle_ms: Cell<u64>,
+    /// Whether the table needs no round, other than the periodic one.
+    pub(super) is_resting: Cell<bool>,
     /// The number of the series for which the home group was last told to freeze the table on
     /// deletion. It is 0 if that happened before a series began.
     pub(super) freezes_in: Cell<Option<u64>>,
@@ -278,13 +283,13 @@ impl Coordinator {
         if series.unpublished.is_some() {
             return self.publish(series).await.map(|()| true);
         }
-        let is_idle = walk.is_quiet()
+        let is_resting = walk.is_quiet()
             && series.era == self.era()
             && series.has_settled()
-            && now_ms < series.timeline.sealed_ms + IDLE_INTERVAL_MS
             && !self.is_urgent(table.id, task)
             && self.is_described(table, task).await?;
-        if is_idle {
+        task.is_resting.set(is_resting);
+        if is_resting && now_ms < series.timeline.sealed_ms + IDLE_INTERVAL_MS {
             task.idle_ms.set(now_ms);
         } else {
             task.begun.set(task.begun.get() + 1);
@@ -402,8 +407,11 @@ impl Coordinator {
         })
         .await?;
         tracing::error!(table = %table.name, cause, "the recovery window has a gap");
-        // Reset the idle time, which may come from a wrong clock.
-        self.task(table.id).inspect(|it| it.idle_ms.set(0));
+        // Reset the idle times, which may come from a wrong clock.
+        if let Some(task) = self.task(table.id) {
+            task.idle_ms.set(0);
+            task.sealed_idle_ms.set(0);
+        }
         // If all nodes were rolled back together, only the archive reveals the rollback, so end the
         // era here.
         if let Some(series) = rolled_back.filter(|it| it.era == self.era()) {

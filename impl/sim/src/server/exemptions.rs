@@ -148,14 +148,6 @@ exemptions! {
     /// A backup may be lost if the deletion of its table began before `CreateBackup` returned.
     BackupOfDeletedTable "a deletion overtakes a backup", "guide/backups.md",
         "Once `CreateBackup` has succeeded, a deletion of the table waits until the backup is complete.";
-    /// Disaster recovery may restore only part of a transaction across tables, if it prints a
-    /// warning.
-    WarnedRestore "a restore warns of split transactions", "operations/disaster-recovery.md",
-        "a transaction across tables is whole or absent, unless the command warns of one of its tables";
-    /// Disaster recovery may restore part of a transaction without a warning, if a replica was
-    /// down, slow, cut off or lagging in the preceding six seconds.
-    IdleByMistake "a table is taken for idle", "operations/disaster-recovery.md",
-        "A table can be taken for idle by mistake, if the replica that was asked is cut off or over two seconds behind.";
 
     /// A node may exit if a fault has damaged its own log or store, until it is repaired.
     DamagedNode "a damaged node exits", "operations/repair.md",

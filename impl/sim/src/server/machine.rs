@@ -250,6 +250,11 @@ impl Machine {
         self.disk_hangs.update(|it| it - 1);
         self.ended_hangs.update(|it| it + 1);
     }
+
+    /// Keeps the followers on this machine from learning what is committed, for a while.
+    pub(super) fn make_lag(&self, duration_ms: u64) {
+        self.lags_until.update(|it| it.max(Instant::now() + Duration::from_millis(duration_ms)));
+    }
 }
 
 /// A clock that showed `shown` at `since`, and runs at its own rate from there.

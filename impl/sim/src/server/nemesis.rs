@@ -174,7 +174,7 @@ impl Strike {
             }
             Fault::SteadyFailpoints => self.keep_up_failpoints().await,
             Fault::Lag => {
-                world.make_lag(&machine, duration_ms);
+                machine.make_lag(duration_ms);
                 self.last().await;
             }
             Fault::Overload => {
@@ -350,7 +350,7 @@ impl Strike {
             world.objects.refuse_some(rates.objects, STEADY_STEP_MS);
             world.faults_until_ms.update(|it| it.max(world.record.now_ms() + CUT_OFF_MS));
             for node in world.nodes().iter().filter(|_| is_harsh && self.random.below(5) == 0) {
-                world.make_lag(node, 2 * STEADY_STEP_MS);
+                node.make_lag(2 * STEADY_STEP_MS);
             }
             sleep_ms(STEADY_STEP_MS).await;
         }

@@ -54,8 +54,6 @@ pub(super) struct Network {
     connections: RefCell<Vec<Weak<Connection>>>,
     /// The number of active faults that cut each route from a dialer to an acceptor.
     cuts: RefCell<BTreeMap<(usize, usize), u32>>,
-    /// When a cut last began or ended.
-    last_cut_ms: Cell<u64>,
     /// The pairs of machines between which large packets are lost.
     narrow: RefCell<Vec<[usize; 2]>>,
     /// How many of the next packets between nodes get a bit flipped.
@@ -123,7 +121,6 @@ impl Network {
             ports,
             connections,
             cuts,
-            last_cut_ms: Cell::new(0),
             narrow,
             corruptions,
         })
@@ -144,7 +141,6 @@ impl Network {
 
     /// Cuts the given routes from dialers to acceptors, or undoes such a cut if `is_cut` is false.
     pub(super) fn cut(&self, ways: &[(usize, usize)], is_cut: bool) {
-        self.last_cut_ms.set(self.record.now_ms());
         for way in ways {
             let mut cuts = self.cuts.borrow_mut();
             let count = cuts.entry(*way).or_default();
@@ -268,11 +264,6 @@ impl Network {
         backlog.accepted.borrow_mut().push_back(acceptor);
         backlog.arrived.notify_one();
         Ok(Box::new(dialer))
-    }
-
-    /// Returns whether any route has been cut at any time after the virtual time `at_ms`.
-    pub(super) fn was_cut_after(&self, at_ms: u64) -> bool {
-        self.last_cut_ms.get() > at_ms || self.cuts.borrow().values().any(|&count| count > 0)
     }
 
     pub(super) fn is_cut(&self, [from, to]: [usize; 2]) -> bool {

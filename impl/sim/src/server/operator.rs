@@ -13,7 +13,7 @@ use crate::random::Random;
 use ringleader::simulated::{self, Console, Failure};
 use ringleader_node::LocalBoxFuture;
 use serde_json::{Value, json};
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::fmt::Write as _;
 use std::rc::Rc;
 
@@ -44,10 +44,9 @@ pub(super) async fn init(world: Rc<World>) {
     run().await;
 }
 
-/// The result and output of `ringleader backup`.
+/// The result of `ringleader backup`.
 pub(super) struct Printed {
     pub(super) is_done: bool,
-    pub(super) text: String,
     /// Whether one of its requests may still take effect.
     pub(super) is_in_doubt: bool,
 }
@@ -58,7 +57,6 @@ struct Terminal {
     cluster: Option<String>,
     /// The prefix for the name of each restored table.
     prefix: String,
-    text: RefCell<String>,
     requests: Cell<usize>,
     is_in_doubt: Rc<Cell<bool>>,
 }
@@ -86,7 +84,6 @@ impl Console for Terminal {
 
     fn print(&self, line: &str) {
         self.world.record.step(MACHINES_MAX, || format!("prints {line}"));
-        self.text.borrow_mut().extend([line, "\n"]);
     }
 }
 
@@ -103,7 +100,6 @@ pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Prin
         world: Rc::clone(world),
         cluster: status.and_then(|it| Some(it.body["cluster"].as_str()?.to_owned())),
         prefix: prefix.to_owned(),
-        text: RefCell::default(),
         requests: Cell::new(0),
         is_in_doubt: Rc::default(),
     });
@@ -118,8 +114,8 @@ pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Prin
     if let Some(Err(failure)) = &result {
         terminal.print(&failure.to_string());
     }
-    let (text, is_in_doubt) = (terminal.text.take(), terminal.is_in_doubt.get());
-    Printed { is_done: matches!(result, Some(Ok(()))), text, is_in_doubt }
+    let is_in_doubt = terminal.is_in_doubt.get();
+    Printed { is_done: matches!(result, Some(Ok(()))), is_in_doubt }
 }
 
 /// Runs a recovery from the loss of the machines in `lost`, and waits for it to finish. Returns

@@ -61,11 +61,6 @@ impl World {
         self.times.starts.borrow_mut().extend(Some(self.record.now_ms()).filter(|&it| it > 0));
     }
 
-    /// Returns whether any process has started after the virtual time `at_ms`.
-    pub(super) fn has_started_after(&self, at_ms: u64) -> bool {
-        self.times.starts.borrow().last().is_some_and(|&it| it > at_ms)
-    }
-
     /// Returns whether any clock was stepped between two virtual times, or shortly before.
     pub(super) fn had_step(&self, from_ms: u64, until_ms: u64) -> bool {
         let steps = self.times.steps.borrow();

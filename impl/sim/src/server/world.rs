@@ -16,7 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// The largest error when a node reads a peer's clock. It is half of the longest round trip that
 /// the node accepts.
@@ -68,8 +68,6 @@ pub(super) struct World {
     pub(super) settings: RefCell<BTreeMap<&'static str, u64>>,
     /// The time until which a pause or a slow disk may have delayed a request.
     pub(super) delayed_until_ms: Cell<u64>,
-    /// The time until which a fault has made replicas lag.
-    pub(super) lagged_until_ms: Cell<u64>,
     /// The time at which the faults injected so far end, not counting a lasting impairment.
     pub(super) faults_until_ms: Cell<u64>,
     /// The number of drains that the operator has begun and that have not finished.
@@ -124,7 +122,6 @@ impl World {
             has_rewound: Cell::new(false),
             cloned: Cell::new(None),
             lasting: RefCell::default(),
-            lagged_until_ms: Cell::new(0),
             faults_until_ms: Cell::new(0),
             setup,
             record,
@@ -265,12 +262,6 @@ impl World {
 
     pub(super) async fn sleep_until_ms(&self, at_ms: u64) {
         sleep_ms(at_ms.saturating_sub(self.record.now_ms())).await;
-    }
-
-    /// Keeps the followers on a machine from learning what is committed, for a while.
-    pub(super) fn make_lag(&self, machine: &Machine, duration_ms: u64) {
-        machine.lags_until.update(|it| it.max(Instant::now() + Duration::from_millis(duration_ms)));
-        self.lagged_until_ms.update(|it| it.max(self.record.now_ms() + duration_ms));
     }
 
     pub(super) fn note_loss(&self) {

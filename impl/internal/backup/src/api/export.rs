@@ -92,7 +92,15 @@ impl Coordinator {
         let last_ms = input
             .time("ExportTime")?
             .or(period.time("ExportToTime")?.map(|it| it.saturating_sub(1)));
+        let asked_ms = unix_ms();
         let windows = self.windows(table, last_ms).await?;
+        // Without a time, the client asks for the present, so the export must not miss a write.
+        if let Some(latest) = windows.last().filter(|it| last_ms.is_none() && it.to_ms < asked_ms) {
+            return Err(crate::unavailable(format!(
+                "the archive has the table only up to {}; try again, or give the time to export",
+                time_text(latest.to_ms)
+            )));
+        }
         let (window, last_ms) = find_time(&windows, last_ms, kind)?;
         let Some(from_ms) = period.time("ExportFromTime")? else {
             return Ok(Point::Time(window, last_ms));

@@ -6,6 +6,7 @@ use super::sources::label;
 use ringleader_backup::reply::{BackupStarted, JobState, KvBackupStep};
 use ringleader_cluster::reply;
 use ringleader_system::exit::Failure;
+use serde_json::json;
 
 pub(super) const DEGRADED: &str =
     "the backup is degraded: it lacks any write or deletion that only absent nodes held";
@@ -25,6 +26,9 @@ pub(super) struct Arguments {
     /// Back up a `/kv` table.
     #[arg(long)]
     kv: bool,
+    /// Accept a backup of a `/kv` table that lacks the writes which only absent nodes hold.
+    #[arg(long, requires = "kv")]
+    allow_degraded: bool,
     /// The name of the backup.
     #[arg(long, default_value = "manual", value_parser = super::name)]
     name: String,
@@ -33,7 +37,7 @@ pub(super) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
-    let Arguments { table, kv, name, address } = arguments;
+    let Arguments { table, kv, allow_degraded, name, address } = arguments;
     let (cluster, label) = (address.connect(output)?, label(*kv, table));
     let route = format!("{}/create?table={table}&name={name}", if *kv { "/kv" } else { "" });
     let mut job = if *kv {
@@ -44,9 +48,15 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
     if job.state == JobState::Failed {
         return Err(Failure::Configuration(shown(job.error)));
     }
-    while let Some(cursor) = &job.cursor {
+    while let Some(cursor) = job.cursor.as_ref().filter(|_| *allow_degraded || !job.degraded) {
         output.job(&label, &job);
         job = cluster.post::<KvBackupStep>(&format!("{route}&cursor={cursor}")).await?;
+    }
+    if job.degraded && !allow_degraded {
+        let reason = format!("{DEGRADED}; start those nodes, or add --allow-degraded");
+        output.line(&format!("{label}: failed: {reason}"));
+        output.document(&json!({ "version": 1, "state": JobState::Failed, "error": reason }));
+        return Ok(false);
     }
     job = cluster.follow(&label, job).await?;
     if job.degraded {

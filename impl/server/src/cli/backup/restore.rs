@@ -38,7 +38,7 @@ const SEPARATE: &str = "is now a separate table that does not replicate. If anot
   ringleader backup restore --archive backups --table orders --time 2026-03-01T12:00:00Z --as noon
   ringleader backup restore --archive backups --backup before-migration
 
-Each table gets its newest state on which all tables agree. The cluster reads the data from its own `archive`, which must be
+Each table gets its newest state on which all tables agree, and is refused if it has none. The cluster reads the data from its own `archive`, which must be
 this one or a copy. Run the command again to resume; it never overwrites a table.
 
 Exit codes: 0 done, 1 damage or a table was not restored, 2 refused or bad arguments, 3 no answer,
@@ -59,7 +59,8 @@ pub(super) struct Arguments {
     /// Also restore deleted tables from their system backups. `--table` and `--backup` imply it.
     #[arg(long)]
     deleted: bool,
-    /// Accept an earlier state if `--time` is not restorable, or a later manifest is damaged.
+    /// Accept a table that may lack writes: it has no state from `--time` or from the time of the other
+    /// tables, a later manifest is damaged, or its `/kv` backup is degraded.
     #[arg(long)]
     allow_older: bool,
     /// Leave out tags, TTL, the stream, deletion protection and point-in-time recovery.
@@ -202,6 +203,8 @@ impl Restore<'_> {
             now_ms: ringleader_cluster::clock::unix_ms(),
             time: time.map_or(if *newest { Time::Newest } else { Time::Common }, Time::At),
             allows_older: *allow_older,
+            // A copy under another name takes no part in the transactions of the other tables.
+            allows_split: *allow_older || target.is_some(),
             includes_deleted,
             is_named,
         };
@@ -311,6 +314,9 @@ impl Restore<'_> {
             return Ok(failed(&problems.join("; ")));
         }
         if source.is_degraded {
+            if !self.arguments.allow_older {
+                return Ok(failed(&format!("{DEGRADED}; --allow-older accepts that")));
+            }
             warn(&format!("{label}: {DEGRADED}"));
         }
         let step = async |id: &str| {

@@ -49,7 +49,7 @@ pub(super) struct Archive {
     times: RefCell<BTreeMap<(usize, u64), Values>>,
     /// The restored contents of each backup, keyed by the backup's ARN.
     backups: RefCell<BTreeMap<String, Snapshot>>,
-    drills: RefCell<Vec<drill::Drill>>,
+    drills: RefCell<Vec<Snapshot>>,
     /// The gaps between restorable windows that the tables' descriptions have shown.
     gaps: RefCell<BTreeSet<(usize, Window)>>,
     /// The tables that must have a system backup, and the moments at which their deletions began.
@@ -91,12 +91,7 @@ impl Archive {
             check(&format!("the time {unix_ms}"), &Snapshot { tables, values, span })?;
         }
         for drill in self.drills.borrow().iter() {
-            if let Err(finding) = check("a disaster restore", &drill.snapshot)
-                && !record.excuses(Exemption::WarnedRestore, drill.has_warned)
-                && !record.excuses(Exemption::IdleByMistake, drill.had_stale_replica)
-            {
-                return Err(finding);
-            }
+            check("a disaster restore", drill)?;
         }
         self.backups.borrow().iter().try_for_each(|(arn, snapshot)| check(arn, snapshot))?;
         self.check_gaps(world, history)

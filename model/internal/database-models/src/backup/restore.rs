@@ -47,6 +47,7 @@ pub(super) fn spec() -> Spec {
         .trigger("RESTORE-3", has_verdict(|it| it.is_caught_up && it.has_idle_table))
         .trigger("RESTORE-4", has_verdict(|it| it.has_fault && it.has_shared_time))
         .trigger("RESTORE-5", has_verdict(|it| it.has_new_era && it.has_warning))
+        .trigger("RESTORE-6", has_verdict(|it| it.has_warning))
         .build()
 }
 
@@ -107,6 +108,8 @@ struct Verdict {
     is_set_back: bool,
     /// Whether two tables without a warning disagree on a transaction.
     is_torn: bool,
+    /// Whether a table with a warning is restored even without the flags that allow it.
+    is_split_unasked: bool,
     has_impossible_time: bool,
     /// Whether nothing has failed, and the last round has found every write archived.
     is_caught_up: bool,
@@ -248,7 +251,8 @@ impl Cluster {
     fn restore(&self, time: Time) -> Verdict {
         let (all, now_ms) = (self.archive(), self.now_ms());
         let plan = Plan::new(&all, self.named_max());
-        let wanted = Wanted { now_ms, time, allows_older: true, ..Wanted::default() };
+        let wanted =
+            Wanted { now_ms, time, allows_older: true, allows_split: true, ..Wanted::default() };
         let times = |table: usize| {
             all.iter().filter(move |it| it.table_id == Some(table)).filter_map(|it| it.times)
         };
@@ -277,6 +281,9 @@ impl Cluster {
             verdict.lacks_writes |= self.writes(table).any(|it| it > unix_ms);
             if matches!(note, Some(Note::Ahead(_) | Note::Behind(_))) {
                 verdict.has_warning = true;
+                let strict = Wanted { allows_older: false, allows_split: false, ..wanted };
+                verdict.is_split_unasked |=
+                    matches!(plan.select((false, name), strict), Selection::From(..));
             } else {
                 trusted[table] = Some(unix_ms);
             }
@@ -412,6 +419,7 @@ impl Model for Restores {
                 !it.has_shared_time || !it.has_warning
             }),
             Property::always("RESTORE-5", |_, state| !verdict(state).returns_to_old_era),
+            Property::always("RESTORE-6", |_, state| !verdict(state).is_split_unasked),
         ]
     }
 }

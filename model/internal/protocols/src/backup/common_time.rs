@@ -19,11 +19,6 @@ pub const NAMED_MAX: usize = 32;
 /// tables. This is the time that an idle table may go without a round, plus a margin.
 pub const SET_BACK_MAX_MS: u64 = 900_000;
 
-/// The margin for transactions in flight. When a table is found idle, a transaction may have got
-/// its timestamp up to this long before and not have reached the table yet. Only a seal would rule
-/// that out, and a seal would wake the table's sleeping groups.
-const IN_FLIGHT_MAX_MS: u64 = 2_000;
-
 /// The coordinator's information about another table that has point-in-time recovery enabled, or
 /// still has files from it.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +32,8 @@ pub struct Peer<T> {
     pub is_at_rest: bool,
     /// An upper bound on the timestamps of the archived writes.
     pub written_ms: u64,
-    /// When the archive was last seen to have every write of the table.
+    /// A time that all groups of the table have sealed while they had no write to archive and no
+    /// open transaction. The table can get no further write up to this time.
     pub idle_ms: u64,
 }
 
@@ -45,19 +41,21 @@ impl<T> Peer<T> {
     /// Returns the time up to which the table's window has every write. Returns `None` if the table
     /// has no window, or is too far behind for the other tables to be set back to it.
     fn reached_ms(&self, sealed_ms: u64) -> Option<u64> {
-        let reached_ms = self.end_ms?.max(self.idle_ms.saturating_sub(IN_FLIGHT_MAX_MS));
+        let reached_ms = self.end_ms?.max(self.idle_ms);
         (reached_ms.saturating_add(SET_BACK_MAX_MS) >= sealed_ms).then_some(reached_ms)
     }
 }
 
-/// Returns the latest common time that the busy tables allow, and the resting tables that must be
-/// confirmed to be still idle before that time can be recorded.
+/// Returns the latest common time that the busy tables allow, and the resting tables that must seal
+/// that time before it can be recorded, the furthest behind first.
 pub fn worth_a_look<T: Copy>(sealed_ms: u64, peers: &[Peer<T>]) -> (u64, Vec<T>) {
     let busy = peers.iter().filter(|it| !it.is_at_rest).filter_map(|it| it.reached_ms(sealed_ms));
     let wanted_ms = busy.fold(sealed_ms, u64::min);
     let is_behind = |it: &&Peer<T>| it.reached_ms(sealed_ms).is_none_or(|it| it < wanted_ms);
     let resting = peers.iter().filter(|it| it.is_at_rest && it.end_ms.is_some());
-    (wanted_ms, resting.filter(is_behind).map(|it| it.table).collect())
+    let mut behind: Vec<_> = resting.filter(is_behind).collect();
+    behind.sort_by_key(|it| it.reached_ms(sealed_ms));
+    (wanted_ms, behind.into_iter().map(|it| it.table).collect())
 }
 
 /// Returns the common time and the named tables for a round that has sealed a time and settled its transactions.

@@ -17,7 +17,9 @@
 //!   since then, no table needs a warning. This does not apply across a recovery or a rollback of
 //!   the cluster;
 //! * `RESTORE-5` a table that was archived after a recovery or a rollback is never set back to
-//!   before that event, because the cluster has abandoned the earlier history.
+//!   before that event, because the cluster has abandoned the earlier history;
+//! * `RESTORE-6` a table that would need a warning is refused, unless the operator accepts split
+//!   transactions.
 
 use super::common_time::SET_BACK_MAX_MS;
 use crate::clock::AHEAD_MAX_MS;
@@ -109,6 +111,7 @@ pub enum Time {
 
 /// The options of an operator's restore request.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub struct Wanted<'a> {
     /// The id of the cluster that the tables are restored into.
     pub cluster: Option<&'a str>,
@@ -118,6 +121,8 @@ pub struct Wanted<'a> {
     pub time: Time,
     /// Whether a state from before the wanted time is acceptable.
     pub allows_older: bool,
+    /// Whether a table may be restored to another time than the common one.
+    pub allows_split: bool,
     /// Whether deleted tables are restored too.
     pub includes_deleted: bool,
     /// Whether the operator listed the tables by name, in which case skipping one of them is a
@@ -171,6 +176,8 @@ pub enum Refusal {
     Damaged(usize, u64),
     /// The wanted time is not restorable, but this earlier one is.
     NotRestorable(u64),
+    /// The table cannot be restored to the time of the other tables, for the reason in this warning.
+    Split(Note),
 }
 
 impl<'a, T: Copy + Eq> Source<'a, T> {
@@ -411,15 +418,20 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
         } else if is_kv {
             Selection::From(chosen, unix_ms, None)
         } else if wanted.time == Time::Common {
-            self.agree(chosen, wanted.cluster)
+            match self.agree(chosen, wanted.cluster) {
+                (.., Some(note @ (Note::Ahead(_) | Note::Behind(_)))) if !wanted.allows_split => {
+                    Selection::Refused(Refusal::Split(note))
+                }
+                (at, unix_ms, note) => Selection::From(at, unix_ms, note),
+            }
         } else {
             Selection::From(chosen, unix_ms, is_older.then_some(Note::Behind(limit_ms)))
         }
     }
 
     /// Sets a table back from its newest source to the common time of the other tables, or adds a
-    /// warning if the two cannot be made to match.
-    fn agree(&self, chosen: usize, target: Option<&str>) -> Selection {
+    /// warning if the two cannot be made to match. Returns the source, the time and the note.
+    fn agree(&self, chosen: usize, target: Option<&str>) -> (usize, u64, Option<Note>) {
         let source = &self.all[chosen];
         let (from_ms, newest_ms) = source.times.expect("a chosen source has times");
         let common_ms = self.common.get(&source.cluster()).copied().unwrap_or(newest_ms);
@@ -448,7 +460,7 @@ impl<'a, T: Copy + Eq> Plan<'a, T> {
             }
         };
         let is_behind = self.known_until(source) < others_ms;
-        Selection::From(at, unix_ms, if is_behind { Some(Note::Behind(others_ms)) } else { note })
+        (at, unix_ms, if is_behind { Some(Note::Behind(others_ms)) } else { note })
     }
 }
 

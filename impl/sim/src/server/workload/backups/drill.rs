@@ -13,7 +13,7 @@ use crate::server::record::GAP;
 use crate::server::workload::Client;
 use crate::server::workload::schema::POLL_MS;
 use crate::server::workload::table::Table;
-use crate::server::world::{World, sleep_ms};
+use crate::server::world::sleep_ms;
 use serde_json::json;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,26 +24,6 @@ const CREATION_MS_MAX: u64 = 5_000;
 
 /// How long a drill waits for a small backlog to overflow.
 const GAP_WAIT: Duration = Duration::from_secs(2);
-
-/// How long before a drill the last archive rounds may have read from a replica.
-const LAST_ROUNDS_MS: u64 = 6_000;
-
-/// The result of a drill.
-pub(super) struct Drill {
-    pub(super) snapshot: Snapshot,
-    /// Whether the command warned that transactions may be split.
-    pub(super) has_warned: bool,
-    pub(super) had_stale_replica: bool,
-}
-
-/// Returns whether a fault may have kept a replica behind during the last archive rounds.
-fn had_stale_replica(world: &World) -> bool {
-    let since_ms = world.record.now_ms().saturating_sub(LAST_ROUNDS_MS);
-    world.lagged_until_ms.get() > since_ms
-        || world.delayed_until_ms.get() > since_ms
-        || world.network.was_cut_after(since_ms)
-        || world.has_started_after(since_ms)
-}
 
 impl Client {
     pub(super) async fn drill(&mut self) -> Option<()> {
@@ -73,11 +53,10 @@ impl Client {
             return None;
         }
 
-        let (prefix, had_stale_replica) = (self.new_copy_name(), had_stale_replica(&world));
+        let prefix = self.new_copy_name();
         let mut words = format!("restore --archive s3://{ARCHIVE} --no-settings");
         words.extend(sources.iter().flat_map(|it| [" --table ", it.table.name.as_str()]));
-        let Printed { is_done, text, is_in_doubt } =
-            operator::backup(&world, &words, &prefix).await;
+        let Printed { is_done, is_in_doubt, .. } = operator::backup(&world, &words, &prefix).await;
         if is_in_doubt {
             self.shared.archive.unknown_ms.set(Some(world.record.now_ms()));
         }
@@ -93,12 +72,7 @@ impl Client {
         world.record.count("check: a disaster restore");
         let tables = sources.iter().map(|it| it.table.number).collect();
         let snapshot = Snapshot { tables, values, span: (0, u64::MAX) };
-        let has_warned = text.contains("split") || text.contains("behind");
-        self.shared.archive.drills.borrow_mut().push(Drill {
-            snapshot,
-            has_warned,
-            had_stale_replica,
-        });
+        self.shared.archive.drills.borrow_mut().push(snapshot);
         Some(())
     }
 }

@@ -27,6 +27,7 @@ fn series(cluster: &'static str, table: &'static str, from: u64, to: u64) -> Sou
 
 fn select(all: &[Source<'static, u8>], table: &str, cluster: &str, time: Time) -> Selection {
     let wanted = Wanted { cluster: Some(cluster), now_ms: u64::MAX, time, ..Wanted::default() };
+    let wanted = Wanted { allows_split: true, ..wanted };
     Plan::new(all, NAMED_MAX).select((false, table), wanted)
 }
 
