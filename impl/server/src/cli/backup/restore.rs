@@ -38,8 +38,8 @@ const SEPARATE: &str = "is now a separate table that does not replicate. If anot
   ringleader backup restore --archive backups --table orders --time 2026-03-01T12:00:00Z --as noon
   ringleader backup restore --archive backups --backup before-migration
 
-Each table gets its newest state on which all tables agree, and is refused if it has none. The cluster reads the data from its own `archive`, which must be
-this one or a copy. Run the command again to resume; it never overwrites a table.
+Each table gets its newest state on which all tables agree, and is refused if it has none. The cluster reads the data
+from its own `archive`, which must be this one or a copy. Run the command again to resume; it never overwrites a table.
 
 Exit codes: 0 done, 1 damage or a table was not restored, 2 refused or bad arguments, 3 no answer,
 4 the archive cannot be used.")]

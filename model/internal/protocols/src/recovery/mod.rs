@@ -1,8 +1,9 @@
 //! Recovery from the permanent loss of a majority. A recovery gives up Raft's guarantee that
 //! committed entries survive, so only an operator can start one.
 //!
-//! [`strangers`] chooses one history if there are two. [`decide`] chooses the replica from which a group continues. [`plan`] then makes the groups agree on the tables and
-//! on the owner of each token, and [`Rebuild`] makes the control plane's state agree with the groups.
+//! [`strangers`] chooses one history if there are two, and [`decide`] chooses the replica from which
+//! a group continues. [`plan`] then makes the groups agree on the tables and on the owner of each
+//! token, and [`Rebuild`] makes the control plane's state agree with the groups.
 //!
 //! * `RECOVER-1` the chosen replica has a state, and holds every entry that was committed in the
 //!   term in which it was appended and that a surviving storage replica holds.
