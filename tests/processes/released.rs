@@ -11,7 +11,7 @@ mod listed;
 mod partitioned;
 mod recovered;
 
-use crate::cluster::{Cluster, Node, eventually, unpack_fixture};
+use crate::cluster::{Cluster, Node, eventually, unpack_fixture, until};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{Store, StoreOptions};
@@ -241,7 +241,7 @@ fn a_majority_of_version_1_serves_at_level_8_and_the_last_member_catches_up() {
     compare(&cluster, &reads);
     for node in NODES {
         assert_eq!(crate::identity::id_at(&cluster, node), id);
-        assert_eq!(cluster.status(node)["feature_level"], 8);
+        until(|| cluster.status(node)["feature_level"] == 9);
     }
 }
 

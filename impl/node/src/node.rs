@@ -294,7 +294,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
     /// Sets the function that finds a node's peer address when a seed names one of the node's other
     /// ports.
-    pub fn set_port_lookup(&self, lookup: fn(String) -> LocalBoxFuture<Option<String>>) {
+    pub fn set_port_lookup(&self, lookup: fn(String, Cluster) -> LocalBoxFuture<Option<String>>) {
         self.0.network.port_lookup.set(Some(lookup));
     }
 

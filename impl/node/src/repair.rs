@@ -61,9 +61,10 @@ fn not_connected(error: HandshakeError) -> RepairError {
         HandshakeError::Io(error) => error.into(),
         HandshakeError::Frame(error) => error.into(),
         HandshakeError::Rejected(_, why) => RepairError::Rejected(why),
-        HandshakeError::Unexpected | HandshakeError::NoHandshake | HandshakeError::Outdated(_) => {
-            io::Error::other(error.to_string()).into()
-        }
+        HandshakeError::Unexpected
+        | HandshakeError::NoHandshake
+        | HandshakeError::Unencrypted
+        | HandshakeError::Outdated(_) => io::Error::other(error.to_string()).into(),
     }
 }
 

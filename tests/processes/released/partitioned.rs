@@ -68,7 +68,7 @@ fn opens_with_everything(engine: &str) {
     for id in NODES {
         eventually(|| {
             let status = cluster.status(id);
-            (status["feature_level"] == 8).then_some(()).ok_or(status.to_string())
+            (status["feature_level"] == 9).then_some(()).ok_or(status.to_string())
         });
     }
 }

@@ -604,8 +604,8 @@ mod tests {
         let identity = Identity::new(Some("c1".parse().unwrap()), FeatureLevel::SUPPORTED);
         record(&config.data_dir, identity).unwrap();
         assert_eq!(Store::open(&config, Start::Again, None).unwrap().identity, identity);
-        record(&config.data_dir, Identity::new(identity.cluster, FeatureLevel::new(9))).unwrap();
-        assert!(refused(&config, Start::Again).to_string().contains("is at feature level 9"));
+        record(&config.data_dir, Identity::new(identity.cluster, FeatureLevel::new(99))).unwrap();
+        assert!(refused(&config, Start::Again).to_string().contains("is at feature level 99"));
     }
 
     #[test]

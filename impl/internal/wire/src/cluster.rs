@@ -73,6 +73,8 @@ impl FeatureLevel {
     /// The lowest level at which a server of this release runs. It refuses peers whose release does
     /// not support this level, so it need not wait for them before it uses what the level allows.
     pub const OLDEST: Self = Self(8);
+    /// A release that supports this level encrypts the links between nodes that have a secret.
+    pub const ENCRYPTED_LINKS: Self = Self(9);
     /// The highest level that this release supports.
     pub const SUPPORTED: Self = Self(9);
 

@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The minimum length of the secret. A shorter secret could be guessed from one recorded handshake.
+/// The minimum length of the secret. A shorter secret could be guessed from one proof of it.
 const SECRET_BYTES_MIN: usize = 16;
 const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(30)..=Duration::from_mins(1);
@@ -111,8 +111,8 @@ impl Config {
     }
 
     /// Sets a shared secret of at least 16 bytes, and accepts only members that have the same
-    /// secret. The secret does not encrypt the traffic. A member that listens on anything but the
-    /// loopback interface needs a secret or [`Config::tls`].
+    /// secret. The connections between them are encrypted with TLS 1.3. A member that listens on
+    /// anything but the loopback interface needs a secret or [`Config::tls`].
     pub fn secret(self, secret: impl Into<Vec<u8>>) -> Self {
         Self { secret: Some(secret.into()), ..self }
     }

@@ -8,6 +8,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use tokio::sync::{Notify, watch};
 
+/// The text from which the lookup password is derived. It is shorter than any handshake's transcript.
+const LOOKUP: &[u8] = b"peer address";
+
 /// A node's view of its cluster. Clones share it, and stay on the node's thread.
 ///
 /// The node learns the cluster's identity from the peers that it accepts. The node's owner adds the
@@ -34,7 +37,7 @@ struct Shared {
 
 impl Cluster {
     /// Creates a view from the stored identity. If a secret is given, only peers that have it are
-    /// accepted.
+    /// accepted, and the connections to them are encrypted.
     #[must_use]
     pub fn new(identity: Identity, secret: Option<&[u8]>) -> Self {
         Self(Rc::new(Shared {
@@ -124,6 +127,23 @@ impl Cluster {
         self.0.identity.send_if_modified(|known| std::mem::replace(known, merged) != merged);
         self.0.changed.notify_waiters();
         true
+    }
+
+    pub(crate) fn has_secret(&self) -> bool {
+        !self.0.secrets.borrow().is_empty()
+    }
+
+    /// Returns the password with which this process asks a node's API port for that node's peer
+    /// address, or `None` if no secret is configured. The password is good for nothing else.
+    #[must_use]
+    pub fn lookup_password(&self) -> Option<Proof> {
+        self.prove(LOOKUP)
+    }
+
+    /// Returns whether `password` is the [`Self::lookup_password`] of an accepted secret.
+    #[must_use]
+    pub fn is_lookup_password(&self, password: Proof) -> bool {
+        self.is_proven(LOOKUP, Some(password))
     }
 
     /// Returns a proof that this node has the secret, or `None` if no secret is configured.

@@ -37,7 +37,7 @@ const SAMPLE: usize = 8;
 const FAILURES_MAX: usize = 4;
 
 /// Returns the peer address of a node from the address of another of its ports.
-pub(crate) type PortLookup = fn(String) -> LocalBoxFuture<Option<String>>;
+pub(crate) type PortLookup = fn(String, Cluster) -> LocalBoxFuture<Option<String>>;
 
 /// Searches for peers at startup, and then whenever a peer is unreachable.
 pub(crate) async fn discover(network: Rc<Network>, seeds: Vec<String>) {
@@ -116,7 +116,7 @@ impl Search {
         let mut answer = self.identify(&target).await;
         if answer.as_ref().is_err_and(may_be_another_port)
             && let Some(lookup) = self.network.port_lookup.get()
-            && let Some(address) = lookup(target.to_string()).await
+            && let Some(address) = lookup(target.to_string(), self.cluster.clone()).await
         {
             target = Target::named(&address);
             answer = self.identify(&target).await;

@@ -13,6 +13,9 @@
 //! * `PEER-5`: A node that the acceptor does not list is accepted only if both have the same
 //!   cluster id, and either one of them is a joined node or the acceptor has seeds. A client needs
 //!   the secret, and must have either the same cluster id or none.
+//! * `PEER-6`: If a secret is configured, a connection is encrypted, unless the other end proves
+//!   that its release does not support [`FeatureLevel::ENCRYPTED_LINKS`]. The proofs cover both
+//!   ends' reports, so nobody between two later releases can make them fall back to clear text.
 //!
 //! The messages are in [`ringleader_wire::cluster`].
 
@@ -20,7 +23,7 @@ use super::addresses::Addresses;
 use super::cluster::{Cluster, are_foreign};
 use super::seeds::Target;
 use super::tls::PeerTls;
-use super::transport::{self, Connection, step};
+use super::transport::{self, Connection, Protection, step};
 use crate::limits::{COMPARE_DELAY_MAX, HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, PROBE_TIMEOUT};
 use crate::system::{self, Stream};
 use bytes::BytesMut;
@@ -54,6 +57,10 @@ pub(crate) enum HandshakeError {
     NoHandshake,
     #[error("the peer runs an older release, or is at an older feature level: {UPGRADE_STEP}")]
     Outdated(NodeId),
+    #[error(
+        "the peer connected without encryption, because something interrupted its TLS handshake"
+    )]
+    Unencrypted,
     #[error("{1}")]
     Rejected(NodeId, Rejection),
 }
@@ -67,7 +74,7 @@ impl HandshakeError {
             Self::Outdated(_) => true,
             // The TLS library uses this error kind when either end rejects a certificate.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
+            Self::Frame(_) | Self::Unexpected | Self::NoHandshake | Self::Unencrypted => false,
         }
     }
 }
@@ -130,6 +137,10 @@ impl Peers {
         self.cluster.as_ref().and_then(Cluster::tls).or_else(|| self.tls.clone())
     }
 
+    fn has_secret(&self) -> bool {
+        self.cluster.as_ref().is_some_and(Cluster::has_secret)
+    }
+
     /// Returns the message for an error. For an embedded member, the message names the library's
     /// settings instead of the server's.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other texts need few changes")]
@@ -189,7 +200,8 @@ impl Peers {
     /// Opens a connection without a handshake.
     async fn say_hello(&self, to: NodeId, address: &Target) -> Result<Established, HandshakeError> {
         let hello = Frame::Hello(self.hello(to).ok_or(HandshakeError::Unexpected)?);
-        let (mut stream, mut bytes) = (self.connect(address, HANDSHAKE_TIMEOUT).await?, Vec::new());
+        let (mut stream, mut bytes) =
+            (self.connect(address, HANDSHAKE_TIMEOUT).await?.0, Vec::new());
         frame::encode_into(&hello, &mut bytes);
         send(&mut stream, &bytes).await?;
         Ok(Established { stream, bytes: BytesMut::new(), supported: FeatureLevel::SUPPORTED })
@@ -251,9 +263,13 @@ impl Peers {
         target.ok_or_else(|| io::Error::other("the node's address is unknown"))
     }
 
-    async fn connect(&self, target: &Target, limit: Duration) -> io::Result<Connection> {
+    async fn connect(
+        &self,
+        target: &Target,
+        limit: Duration,
+    ) -> io::Result<(Connection, Protection)> {
         let (socket, tls) = (target.to_string(), self.tls());
-        transport::to_peer((&socket, &target.name), tls.as_ref(), limit).await
+        transport::to_peer((&socket, &target.name), (tls.as_ref(), self.has_secret()), limit).await
     }
 
     /// Runs the dialer's side of the handshake. Each step may take up to `limit`. The name lookup
@@ -265,7 +281,8 @@ impl Peers {
         purpose: Purpose,
         limit: Duration,
     ) -> Result<(Established, Report), HandshakeError> {
-        let (mut stream, mut bytes) = (self.connect(address, limit).await?, BytesMut::new());
+        let ((mut stream, protection), mut bytes) =
+            (self.connect(address, limit).await?, BytesMut::new());
         let own = Report::new(cluster.identity(), self.incarnation);
         let greeting = match to.and_then(|to| self.hello(to)) {
             Some(hello) => Handshake::Greeting(hello, purpose, own, nonce()?),
@@ -282,7 +299,7 @@ impl Peers {
             }
             Err(error) => return Err(error),
         };
-        let proof = cluster.prove(&transcript(&[greeting, challenge]));
+        let proof = cluster.prove(&transcript(protection, &[greeting, challenge]));
         send(&mut stream, &Handshake::Proof(proof).encode()).await?;
         // Allow extra time for the verdict. The acceptor's probe takes as many steps as this
         // handshake, and may have to look up a name for the first time.
@@ -294,7 +311,7 @@ impl Peers {
         };
         let signed = [greeting, challenge, Handshake::Verdict(rejection, report, None)];
         match (rejection, report) {
-            _ if !cluster.is_proven(&transcript(&signed), proof) => {
+            _ if !cluster.is_proven(&transcript(protection, &signed), proof) => {
                 Err(HandshakeError::Rejected(to, Rejection::Secret))
             }
             (why, Some(theirs)) if is_outdated(own, theirs, purpose, why) => {
@@ -312,7 +329,8 @@ impl Peers {
     /// itself. This node's probe has separate time limits.
     pub(crate) async fn accept(&self, stream: Stream) -> Result<Accepted, HandshakeError> {
         let (deadline, tls) = (Instant::now() + HELLO_TIMEOUT, self.tls());
-        let mut stream = in_time(deadline, transport::from_peer(stream, tls.as_ref())).await?;
+        let securing = transport::from_peer(stream, (tls.as_ref(), self.has_secret()));
+        let (mut stream, protection) = in_time(deadline, securing).await?;
         let mut bytes = BytesMut::new();
         let first = read_until(&mut stream, &mut bytes, |it| Ok(Handshake::is_next(it)));
         let is_handshake = in_time(deadline, first).await?;
@@ -335,16 +353,22 @@ impl Peers {
         else {
             return Err(HandshakeError::Unexpected);
         };
-        if !cluster.is_proven(&transcript(&[greeting, challenge]), proof) {
+        if !cluster.is_proven(&transcript(protection, &[greeting, challenge]), proof) {
             let verdict = Handshake::Verdict(Some(Rejection::Secret), None, None);
             send(&mut stream, &verdict.encode()).await?;
             return Err(HandshakeError::Rejected(hello.from, Rejection::Secret));
+        }
+        let could_encrypt =
+            cluster.has_secret() && theirs.supported >= FeatureLevel::ENCRYPTED_LINKS;
+        if could_encrypt && protection == Protection::None {
+            return Err(HandshakeError::Unencrypted);
         }
         let rejection = self.judge(cluster, hello, purpose, theirs).await.err();
         let ours = Report::new(cluster.identity(), self.incarnation);
         let own = Some(ours);
         let signed = [greeting, challenge, Handshake::Verdict(rejection, own, None)];
-        let verdict = Handshake::Verdict(rejection, own, cluster.prove(&transcript(&signed)));
+        let verdict =
+            Handshake::Verdict(rejection, own, cluster.prove(&transcript(protection, &signed)));
         send(&mut stream, &verdict.encode()).await?;
         if rejection == Some(Rejection::Level) && is_outdated(ours, theirs, purpose, rejection) {
             return Err(HandshakeError::Outdated(hello.from));
@@ -480,9 +504,14 @@ fn is_less_known(peer: Report, cluster: &Cluster) -> bool {
 }
 
 /// Returns the bytes that a proof covers. The dialer's proof covers two messages and the acceptor's
-/// covers three, so neither can be replayed as the other.
-fn transcript(messages: &[Handshake]) -> Vec<u8> {
-    messages.iter().flat_map(Handshake::encode).collect()
+/// covers three, so neither can be replayed as the other. Over anonymous TLS, a proof also covers the
+/// channel binding, so it is worthless on any other connection.
+fn transcript(protection: Protection, messages: &[Handshake]) -> Vec<u8> {
+    let binding = match &protection {
+        Protection::Anonymous(binding) => binding.as_slice(),
+        Protection::None | Protection::Certificates => &[],
+    };
+    binding.iter().copied().chain(messages.iter().flat_map(Handshake::encode)).collect()
 }
 
 fn nonce() -> io::Result<Nonce> {

@@ -7,7 +7,7 @@ pub(super) fn check_protocol(bytes: &[u8]) -> Result<(), Error> {
     let cause = match bytes {
         // The start of a TLS alert or handshake record.
         [0x15 | 0x16, 0x03, ..] => {
-            "the other end uses TLS and this one does not: set peer_tls on both, and name a peer address"
+            "the other end uses TLS and this one does not: give both the same peer secret and peer_tls, and name a peer address"
         }
         [b'H', b'T', b'T', b'P', ..] => "the other end speaks HTTP: name a peer address",
         _ => return Ok(()),

@@ -5,6 +5,7 @@
 //! connection carries frames both ways.
 
 mod addresses;
+mod anonymous_tls;
 mod cluster;
 mod data_loss;
 mod discovery;
@@ -19,7 +20,8 @@ mod paths;
 mod receive;
 mod round_trips;
 mod seeds;
-#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+#[cfg(test)]
+mod tests;
 mod tls;
 mod transport;
 

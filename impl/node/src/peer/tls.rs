@@ -1,11 +1,11 @@
-//! TLS between nodes.
+//! TLS between nodes that have certificates.
 
 use super::transport::Duplex;
 use crate::system::Stream;
 use std::fmt;
 use std::io::{self, Error, ErrorKind};
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{self, InvalidMessage};
+use tokio_rustls::rustls::{self, AlertDescription, InvalidMessage, PeerIncompatible};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Authentication and encryption between nodes: TLS with a certificate on either side.
@@ -40,13 +40,17 @@ impl fmt::Debug for PeerTls {
 }
 
 /// Adds the likely cause to the error of a TLS handshake.
-fn explain(error: Error) -> Error {
+pub(super) fn explain(error: Error) -> Error {
     let inner = error.get_ref().and_then(|it| it.downcast_ref());
     let cause = if let Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) =
         inner
     {
         "this end uses TLS and the other one does not: set peer_tls on both or on neither"
-    } else if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) {
+    } else if inner == Some(&PeerIncompatible::IncorrectCertificateTypeExtension.into()) {
+        "one end uses TLS with certificates and the other does not: set peer_tls on both or on neither"
+    } else if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
+        || inner == Some(&rustls::Error::AlertReceived(AlertDescription::HandshakeFailure))
+    {
         "the other end closed the connection in the TLS handshake: check that it has peer_tls too"
     } else {
         return error;

@@ -1,6 +1,7 @@
 //! Connections between nodes, plain or over TLS.
 
-use super::tls::PeerTls;
+use super::anonymous_tls::{self, Binding};
+use super::tls::{PeerTls, explain};
 use crate::limits::{READ_BUFFER_BYTES, UNACKNOWLEDGED_MAX};
 use crate::system::{self, Stream};
 use bytes::BytesMut;
@@ -17,17 +18,46 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
 /// A connection between two nodes.
 pub(crate) type Connection = Box<dyn Duplex>;
 
-/// Connects to `socket`, and allows `limit` for each step. With TLS, the certificate must name the host of `address`.
-pub(crate) async fn to_peer(
+/// The first byte of a TLS handshake. A frame never begins with it.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// How a connection is protected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protection {
+    None,
+    /// TLS with a certificate at either end.
+    Certificates,
+    /// TLS that is authenticated only once both ends have proved the secret for this binding.
+    Anonymous(Binding),
+}
+
+/// Connects to `socket`, and allows `limit` for each step. With `tls`, the certificate must name the
+/// host of `address`. Otherwise a node that has a secret uses anonymous TLS.
+///
+/// If the other end refuses anonymous TLS, as a release below feature level 9 does, the connection is
+/// made again without it. That gives an attacker nothing, because a later release that has a secret
+/// refuses such a connection in the handshake.
+pub(super) async fn to_peer(
     (socket, address): (&str, &str),
-    tls: Option<&PeerTls>,
+    (tls, has_secret): (Option<&PeerTls>, bool),
     limit: Duration,
-) -> io::Result<Connection> {
-    let stream = system::connect(socket, limit, Some(UNACKNOWLEDGED_MAX)).await?;
-    let Some(tls) = tls else { return Ok(Box::new(stream)) };
-    let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    Ok(Box::new(step("the TLS handshake", limit, tls.connect(host, stream)).await?))
+) -> io::Result<(Connection, Protection)> {
+    let connect = || system::connect(socket, limit, Some(UNACKNOWLEDGED_MAX));
+    if let Some(tls) = tls {
+        let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let stream = step("the TLS handshake", limit, tls.connect(host, connect().await?)).await?;
+        return Ok((Box::new(stream), Protection::Certificates));
+    }
+    if has_secret {
+        let securing = Box::pin(anonymous_tls::connect(connect().await?));
+        match step("the TLS handshake", limit, securing).await {
+            Ok((stream, binding)) => return Ok((Box::new(stream), Protection::Anonymous(binding))),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok((Box::new(connect().await?), Protection::None))
 }
 
 /// Runs one step of a handshake. After `limit` it fails with an error that names the step.
@@ -42,12 +72,20 @@ pub(crate) async fn step<T, E: From<io::Error>>(
     Ok(done)
 }
 
-/// Wraps an accepted stream in a connection, and runs the TLS handshake if TLS is configured.
-pub(crate) async fn from_peer(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
-    match tls {
-        None => Ok(Box::new(stream)),
-        Some(tls) => Ok(Box::new(tls.accept(stream).await?)),
-    }
+/// Wraps an accepted stream in a connection. Runs the TLS handshake if `tls` is given, or if the
+/// dialer begins one and this node has a secret.
+pub(super) async fn from_peer(
+    mut stream: Stream,
+    (tls, has_secret): (Option<&PeerTls>, bool),
+) -> io::Result<(Connection, Protection)> {
+    Ok(if let Some(tls) = tls {
+        (Box::new(tls.accept(stream).await?), Protection::Certificates)
+    } else if has_secret && stream.peek().await? == Some(TLS_HANDSHAKE) {
+        let (stream, binding) = Box::pin(anonymous_tls::accept(stream)).await.map_err(explain)?;
+        (Box::new(stream), Protection::Anonymous(binding))
+    } else {
+        (Box::new(stream), Protection::None)
+    })
 }
 
 /// Reads the bytes that have arrived. Treats the end of the stream as an error.

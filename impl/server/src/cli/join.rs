@@ -226,7 +226,7 @@ pub(super) async fn ask(config: &Config, seeds: &[String]) -> Result<Joined, Fai
 }
 
 /// Treats `seed` as an API address, and asks the node there for its peer address.
-pub(super) fn peer_address(seed: String) -> LocalBoxFuture<Option<String>> {
+pub(super) fn peer_address(seed: String, _: Cluster) -> LocalBoxFuture<Option<String>> {
     Box::pin(async move { endpoint::plain_status(&seed).await.ok()?.reply.node?.peer_address })
 }
 

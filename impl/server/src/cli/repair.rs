@@ -179,7 +179,8 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
     let id = NodeId(joined.as_ref().map_or(config.id.into(), |it| it.node));
     let mut seeds: Vec<_> = config.peers().into_values().collect();
     for seed in &config.join {
-        seeds.push(join::peer_address(seed.clone()).await.unwrap_or_else(|| seed.clone()));
+        let found = join::peer_address(seed.clone(), join::outsider(config)?.0).await;
+        seeds.push(found.unwrap_or_else(|| seed.clone()));
     }
     seeds.extend(joined.iter().flat_map(Joined::seeds));
     let mut renewal = Renewal::begin(config)?;

@@ -14,7 +14,7 @@ use crate::random::Random;
 use bytes::{Buf as _, BytesMut};
 use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::{SimulatedListener, SimulatedStream};
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -39,6 +39,9 @@ pub(super) const CLIENT_MACHINE: usize = 255;
 
 /// The maximum number of bytes that may be in flight or unread in one direction.
 const WINDOW_BYTES: usize = 256 << 10;
+
+/// The first byte of a TLS handshake.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The longest packet that gets through a route that loses large packets.
 const NARROW_BYTES_MAX: usize = 1_400;
@@ -74,6 +77,8 @@ struct Connection {
     /// The data that each end has sent.
     pipes: [RefCell<Pipe>; 2],
     is_cut: Cell<bool>,
+    /// Whether the first packet on a peer port began a TLS handshake.
+    is_encrypted: OnceCell<bool>,
     /// Whether one of the machines has lost power, so that the connection stays cut.
     is_dead: Cell<bool>,
     /// Whether each end gets an error.
@@ -250,6 +255,7 @@ impl Network {
             user_timeout,
             pipes,
             is_cut,
+            is_encrypted: OnceCell::new(),
             is_dead,
             is_reset,
             stalled_since,
@@ -424,7 +430,10 @@ impl AsyncWrite for End {
         // Corrupt and hash only peer traffic. HTTP has no checksum, and its responses contain the
         // real date, which differs between runs.
         if connection.addresses[1].port() == PEER_PORT {
-            network.record.absorb(&packet);
+            // The keys of TLS differ between runs too, so only the length of its records counts.
+            let is_encrypted = *connection.is_encrypted.get_or_init(|| packet[0] == TLS_HANDSHAKE);
+            let length = count.to_le_bytes();
+            network.record.absorb(if is_encrypted { &length } else { &packet });
             if network.corruptions.get() > 0 && network.random.borrow_mut().below(4) == 0 {
                 network.corruptions.update(|left| left - 1);
                 let bit = network.random.borrow_mut().index(8 * count);
