@@ -29,6 +29,8 @@ RUN apt-get update \
 COPY --from=program /ringleader /usr/local/bin/
 WORKDIR /home/dynamodblocal
 EXPOSE 7000 8000
+# A published port does not lead to the loopback address of a container.
+ENV RINGLEADER_LOCAL_HOST=::
 # As process 1, a node that still waits for its cluster would ignore SIGTERM.
 ENTRYPOINT ["tini", "--", "ringleader"]
 CMD ["local", "-inMemory"]

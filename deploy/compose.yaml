@@ -1,5 +1,5 @@
 # Three nodes on one machine: docker compose -f deploy/compose.yaml up --build -d
-# Requests are not authenticated, so the API is published on loopback only.
+# The access key of clients: docker compose -f deploy/compose.yaml exec db0 cat /etc/ringleader/credentials
 name: ringleader
 
 x-image: &image
@@ -9,6 +9,7 @@ x-image: &image
 x-cluster: &cluster
   RINGLEADER_JOIN: db0:7000,db1:7000,db2:7000
   RINGLEADER_PEER_SECRET_FILE: /etc/ringleader/peer.secret
+  RINGLEADER_CREDENTIALS: /etc/ringleader/credentials
 
 # For backups, set these variables in the shell or with --env-file. The archive is s3://BUCKET/PREFIX.
 # The key has variables of its own, so that the nodes never get your personal AWS key by accident.
@@ -41,7 +42,7 @@ x-node: &node
     start_period: 60s
 
 services:
-  # Creates the peer secret at the first start.
+  # Creates the peer secret and the access key at the first start.
   secret:
     <<: *image
     build: ..
@@ -51,6 +52,10 @@ services:
       - |
         umask 077
         test -s /etc/ringleader/peer.secret || head -c 32 /dev/urandom | base64 > /etc/ringleader/peer.secret
+        test -s /etc/ringleader/credentials || {
+          printf '[default]\naws_access_key_id = admin\naws_secret_access_key = '
+          head -c 30 /dev/urandom | base64
+        } > /etc/ringleader/credentials
     volumes: ["secret:/etc/ringleader"]
 
   # Founds the cluster if all three nodes are empty, and exits.

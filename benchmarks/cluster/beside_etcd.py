@@ -31,7 +31,7 @@ import tempfile
 import time
 import urllib.request
 
-from signing import CREDENTIALS, call, write_script
+from signing import CREDENTIALS, call, report_request, write_script
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"
@@ -111,7 +111,7 @@ class Ringleader(Cluster):
 
     @staticmethod
     def leads(address):
-        with urllib.request.urlopen(f"http://{address}/ringleader/status", timeout=5) as answer:
+        with urllib.request.urlopen(report_request(f"http://{address}/ringleader/status"), timeout=5) as answer:
             return json.load(answer)["role"] == "leader"
 
     def stop(self):

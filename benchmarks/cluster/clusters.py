@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
-from signing import CREDENTIALS
+from signing import CREDENTIALS, report_request
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tooling" / "python"))
 
@@ -40,7 +40,7 @@ def free_addresses(count: int) -> list[str]:
 
 def fetch(address: str, path: str, body: Json | None = None) -> str:
     data = None if body is None else json.dumps(body).encode()
-    with OPENER.open(f"http://{address}{path}", data, timeout=20) as answer:
+    with OPENER.open(report_request(f"http://{address}{path}"), data, timeout=20) as answer:
         return str(answer.read().decode())
 
 

@@ -30,7 +30,7 @@ import tempfile
 import time
 import urllib.request
 
-from signing import CREDENTIALS, call, write_script
+from signing import CREDENTIALS, call, report_request, write_script
 
 ITEMS = 1_000
 CONNECTIONS = 16
@@ -93,7 +93,7 @@ class Server:
         for line in (self.directory / "output").read_text().splitlines():
             node = re.match(r"node \d+ +(http://\S+)", line)
             if node:
-                with urllib.request.urlopen(node[1] + "/ringleader/status", timeout=5) as answer:
+                with urllib.request.urlopen(report_request(node[1] + "/ringleader/status"), timeout=5) as answer:
                     if json.load(answer)["role"] == "leader":
                         self.url = node[1] + "/"
 

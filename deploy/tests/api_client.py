@@ -6,6 +6,12 @@ from typing import Any
 from host import Host, run
 
 
+def signing(credentials: str) -> list[str]:
+    """The options with which curl signs by the key in the text of a credentials file."""
+    key, secret = (line.split(" = ")[1] for line in credentials.splitlines()[1:])
+    return ["--aws-sigv4", "aws:amz:local:dynamodb", "--user", f"{key}:{secret}"]
+
+
 class Client:
     def __init__(self, host: Host, url: str, *options: str) -> None:
         self.host, self.url, self.options = host, url, options

@@ -7,7 +7,7 @@ import unittest
 from collections.abc import Callable
 from pathlib import Path
 
-from api_client import Client
+from api_client import Client, signing
 from host import DEPLOY, Host, run, succeeds
 
 ITEM = {"id": {"S": "kept"}}
@@ -46,7 +46,8 @@ class InContainers(unittest.TestCase):
 
     def test_the_cluster_survives_a_kill(self) -> None:
         compose = self.up(DEPLOY / "compose.yaml")
-        client = Client(self.host, "http://127.0.0.1:8001")
+        credentials = run("podman", "exec", "ringleader-test-db1-1", "cat", "/etc/ringleader/credentials")
+        client = Client(self.host, "http://127.0.0.1:8001", *signing(credentials))
         self.host.until("three nodes vote", lambda: len(client.voters()) == 3)
         status = ["podman", "exec", "ringleader-test-db1-1", "ringleader", "status", "--check"]
         self.host.until("the cluster is healthy", lambda: succeeds(*status))

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import unittest
 
-from api_client import Client
+from api_client import Client, signing
 from host import DEPLOY, RINGLEADER, Host, Sandbox, run, succeeds
 
 NODES = ["db0", "db1", "db2"]
@@ -47,8 +47,10 @@ class Compose(unittest.TestCase):
             self.assertEqual((found["RINGLEADER_ARCHIVE"], found["AWS_ACCESS_KEY_ID"]), ("s3://vault", "vault"))
 
     def test_the_cluster_is_founded_once(self):
-        client = Client(self.host, "http://db0:8000")
         self.up(NODES)
+        credentials = (self.host.directory("secret") / "credentials").read_text()
+        client = Client(self.host, "http://db0:8000", *signing(credentials))
+        self.assertIsNone(Client(self.host, client.url).dynamodb("ListTables"), "an unsigned request is served")
         self.host.until("three nodes vote", lambda: len(client.voters()) == 3)
         client.write_and_check("founded")
 

@@ -33,8 +33,10 @@ def bootstrap(cluster, count):
 )
 def test_a_rolling_upgrade_fails_no_request(tmp_path, found, order):
     previous = program("RINGLEADER_PREVIOUS")
+    secret = tmp_path / "peer.secret"
+    secret.write_text("the secret of the nodes")
     with (
-        closing(Cluster(tmp_path, previous, SPLIT_SETTING)) as cluster,
+        closing(Cluster(tmp_path, previous, f'{SPLIT_SETTING}\npeer_secret_file = "{secret}"')) as cluster,
         closing(Cluster(tmp_path / "routers", previous, "")) as routers,
     ):
         found(cluster, 3)
@@ -42,7 +44,7 @@ def test_a_rolling_upgrade_fails_no_request(tmp_path, found, order):
         joined.wait_for_200("/readyz")
         # A router of each release serves throughout, so each meets nodes of both releases.
         for binary in (previous, program()):
-            start_router(routers.add(), binary, joined)
+            start_router(routers.add(), binary, joined, secret)
         with closing(Load(cluster.running() + routers.running())) as load:
             load.wait_for_splits()
             wait_for(
@@ -60,9 +62,10 @@ def test_a_rolling_upgrade_fails_no_request(tmp_path, found, order):
         assert node_ids(cluster) == ids, "a node discarded its data"
         for node in cluster.nodes:
             node.wait_for_200("/ringleader/safe-to-stop")
-        # A node of the previous release can still join.
-        cluster.join().wait_for_200("/readyz")
+        # The router of the previous release holds the level back.
         assert levels(cluster.nodes) == {8}
+        routers.nodes[0].stop(signal.SIGTERM)
+        wait_for("the level rises", lambda: levels(cluster.nodes) == {9})
 
 
 def upgrade(node, rotation):
@@ -125,8 +128,9 @@ def scan(region, table):
     return {it["id"]["S"]: it["value"]["N"] for it in page["Items"]}
 
 
-def start_router(router, binary, seed):
+def start_router(router, binary, seed, secret):
     command = [binary, "router", f"--join={seed.peer}", f"--api-address={router.address}"]
+    command.append(f"--peer-secret-file={secret}")
     router.process = subprocess.Popen(command, stdin=subprocess.PIPE)
     router.wait_for_200("/readyz")
 

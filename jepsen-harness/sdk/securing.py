@@ -172,6 +172,14 @@ class SecuredCluster(Cluster):
         super().__init__(server, directory / "data", "--credentials", str(self.keys), *arguments, **options)
         self.root = Caller(self.endpoint(0))
 
+    def status(self, node: int) -> dict[str, object] | None:
+        """What a node says of itself; none if it does not answer."""
+        try:
+            status, text = Caller(self.endpoint(node)).http("GET", "/ringleader/status")
+        except (OSError, http.client.HTTPException):
+            return None
+        return json.loads(text) if status == 200 else None
+
     def command(self, *arguments, caller=None):
         """Runs the command line with the key and the server of a caller."""
         caller = caller or self.root

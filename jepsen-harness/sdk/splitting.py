@@ -5,11 +5,16 @@ import time
 import urllib.request
 from typing import Any
 
+from botocore.awsrequest import AWSRequest
+
 ITEMS = 12
 
 
-def partitions(endpoint: str, table: str, index: str | None) -> int:
-    with urllib.request.urlopen(f"{endpoint}/ringleader/partitions", timeout=10) as answer:
+def partitions(db: Any, table: str, index: str | None) -> int:
+    request = AWSRequest("GET", f"{db.meta.endpoint_url}/ringleader/partitions")
+    db._request_signer.sign("Partitions", request)
+    signed = urllib.request.Request(request.url, headers=dict(request.headers))
+    with urllib.request.urlopen(signed, timeout=10) as answer:
         listed = json.load(answer)["partitions"]
     return sum((it["table"], it["index"]) == (table, index) for it in listed)
 
@@ -25,7 +30,7 @@ def split(db: Any, table: str, split_bytes: int) -> None:
     indexes = described.get("GlobalSecondaryIndexes", [])
     whole = [it["IndexName"] for it in indexes if it["Projection"]["ProjectionType"] == "ALL"]
     deadline = time.monotonic() + 60
-    while any(partitions(db.meta.endpoint_url, table, it) < 2 for it in [None, *whole]):
+    while any(partitions(db, table, it) < 2 for it in [None, *whole]):
         assert time.monotonic() < deadline, f"{table} does not split"
         time.sleep(0.1)
     keys = [it["AttributeName"] for it in described["KeySchema"]]

@@ -222,7 +222,7 @@ def test_storage_nodes_without_credentials_behind_a_router(server, tmp_path):
 
         for node in (Caller(cluster.endpoint(it)) for it in range(3)):
             assert "client_api" in node.answer("ListTables")["Error"]["Message"]
-            for path, status in [("/kv", 403), ("/ringleader/flight", 403), ("/metrics", 200), ("/livez", 200)]:
+            for path, status in [("/kv", 403), ("/ringleader/flight", 403), ("/metrics", 403), ("/livez", 200)]:
                 assert node.http("GET", path)[0] == status, path
             assert cluster.command("access", "list", caller=node).returncode != 0
 

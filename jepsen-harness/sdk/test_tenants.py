@@ -204,12 +204,14 @@ def test_no_operation_shows_or_changes_the_items_of_the_other(root, shared, orde
     assert root.db.scan(TableName=shared.name, ConsistentRead=True)["Items"] == before
 
 
-def test_no_report_shows_a_key(shared):
+def test_no_report_shows_a_key(root, shared):
     caller, other = shared.tenants
+    monitor = root.user(allow("ringleader:DescribeCluster"))
     for path in [
         "/metrics",
         *(f"/ringleader/{it}" for it in ["capacity", "cluster", "health", "partitions", "status"]),
     ]:
-        status, text = caller.http("GET", path)
+        assert caller.http("GET", path)[0] == 403, path
+        status, text = monitor.http("GET", path)
         assert (status, other.name in text) == (200, False), path
     assert caller.http("GET", "/ringleader/flight")[0] == 403

@@ -94,6 +94,8 @@ struct Seen {
 struct Service {
     nodes: Vec<SocketAddr>,
     signed: bool,
+    /// The header line with which the nodes' status is read.
+    login: String,
 }
 
 /// Configures `count` nodes. If `signed` is set, they accept only signed requests.
@@ -102,7 +104,8 @@ fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
     let cluster = Cluster::new(count, &format!("{credentials}{settings}"));
     std::fs::write(cluster.path("keys"), signer::CREDENTIALS).unwrap();
     let nodes = (0..count).map(|id| cluster.address(id)).collect();
-    (cluster, Service { nodes, signed })
+    let login = cluster.login();
+    (cluster, Service { nodes, signed, login })
 }
 
 /// Starts all nodes, and founds their cluster if this is their first start.
@@ -252,8 +255,9 @@ impl Service {
     async fn term(&self) -> Option<u64> {
         let mut term = None;
         for node in self.nodes.iter().filter(|_| self.nodes.len() > 1) {
-            let status = b"GET /ringleader/status HTTP/1.1\r\nhost: fuzz\r\n\r\n";
-            let answers = Connection::open(*node).await.exchange(status, 1).await;
+            let status =
+                format!("GET /ringleader/status HTTP/1.1\r\nhost: fuzz\r\n{}\r\n", self.login);
+            let answers = Connection::open(*node).await.exchange(status.as_bytes(), 1).await;
             let Ok(answers) = answers else { panic!("a node does not tell its status") };
             let status: Value = serde_json::from_slice(&answers[0].body).expect("it is JSON");
             term = term.max(status["term"].as_u64());

@@ -54,7 +54,7 @@ impl Local {
             "AWS4-HMAC-SHA256 Credential={key}/20260101/{region}/dynamodb/aws4_request, SignedHeaders=host, Signature=0"
         );
         let headers = format!(
-            "x-amz-date: 20260101T000000Z\r\nauthorization: {signature}\r\norigin: https://shop.example"
+            "x-amz-date: 20260101T000000Z\r\nauthorization: {signature}\r\norigin: http://localhost:3000"
         );
         self.send(
             &format!("POST / HTTP/1.1\r\n{headers}\r\nx-amz-target: DynamoDB_20120810.{operation}"),
@@ -125,6 +125,8 @@ fn a_shared_database_in_memory_serves_all_and_leaves_nothing() {
     );
     let created = local.call(ANN, "CreateTable", TABLE);
     assert!(created.contains("access-control-allow-origin"), "{created}");
+    let listed = local.send("OPTIONS / HTTP/1.1\r\norigin: https://shop.example", "");
+    assert!(listed.contains("access-control-allow-origin"), "{listed}");
     assert!(local.has_table(("bob", "eu-west-1")));
     let put = |id| {
         format!(
@@ -200,7 +202,14 @@ fn a_restart_after_a_kill_serves_no_older_data() {
         assert!(found.contains(&format!("round {round}")), "{found}");
     }
     let endpoints = local.call(ANN, "DescribeEndpoints", "{}");
-    assert!(endpoints.contains("access-control-allow-origin: https://shop.example"), "{endpoints}");
+    assert!(
+        endpoints.contains("access-control-allow-origin: http://localhost:3000"),
+        "{endpoints}"
+    );
+    for origin in ["null", "https://shop.example"] {
+        let refused = local.send(&format!("POST / HTTP/1.1\r\norigin: {origin}"), "");
+        assert!(refused.starts_with("HTTP/1.1 403 ") && refused.contains("-cors"), "{refused}");
+    }
     local.stop();
 }
 

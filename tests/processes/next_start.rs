@@ -46,6 +46,8 @@ fn every_file_that_a_start_reads_is_checked() {
     let cluster = Cluster::new(3, FILES);
     let write = |name: &str, text: &str| fs::write(cluster.path(name), text).unwrap();
     write("keys", "[default]\naws_access_key_id=a\naws_secret_access_key=s\n");
+    fs::create_dir(cluster.path(".aws")).unwrap();
+    cluster.copy("keys", ".aws/credentials");
     write("master", &"a".repeat(64));
     for name in ["secret", "own-secret"] {
         write(name, &"s".repeat(32));

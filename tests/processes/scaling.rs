@@ -202,6 +202,7 @@ fn a_wrong_join_is_refused_with_its_cause() {
         (format!("--join https://{seed}"), "name its peer address"),
         (format!("--join {seed} --copies 0"), "copies: 0 is not between 1 and 7"),
         (format!("--join {seed} --peer-address 0.0.0.0:1"), "advertise_address"),
+        (format!("--join {seed} --api-address 0.0.0.0:1"), "set credentials"),
         (format!("--join {seed} --data-dir data-0"), "a new node needs an empty data_dir"),
         (format!("--join {seed} --heal-after 0"), "heal_after: 0 is not between"),
         (format!("--join {seed} --split-bytes 7"), "split_bytes: 7 is neither"),
@@ -223,4 +224,21 @@ fn with_credentials_a_drain_must_be_signed() {
     });
     cluster.expect(&drain(""), 2, "take only signed requests");
     cluster.expect(&drain(" --credentials wrong"), 2, "InvalidSignature");
+}
+
+#[test]
+fn with_credentials_a_node_is_joined_through_its_api_address_and_shows_strangers_nothing() {
+    let mut cluster = Cluster::new(1, SIGNED);
+    std::fs::write(cluster.path("keys"), KEYS).unwrap();
+    let _node = cluster.enroll(0, &[]);
+    let seed = cluster.endpoint(0);
+    let storage = cluster.configure_joining(&format!(
+        "join = '{seed}'\nclient_api = false\npeer_secret_file = 'peer.secret'"
+    ));
+    let _storage = cluster.start(storage, &[]);
+    assert!(cluster.text(storage, "GET /metrics").contains("has no `credentials`"));
+    cluster.expect(&format!("status --endpoint {seed}"), 2, "name a key with --credentials");
+    cluster.expect(&format!("status --endpoint {seed} --credentials keys"), 0, "leader");
+    let (_, password) = cluster.run("password --credentials keys");
+    assert_eq!(password.trim(), ringleader_auth::password::for_monitoring("right"));
 }

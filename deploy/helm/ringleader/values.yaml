@@ -42,7 +42,7 @@ encryption:
   existingSecret: ""
 
 tls:
-  # Encrypts the API and the traffic between nodes. Choose it before the installation.
+  # Encrypts the API. The links between nodes are encrypted either way. Choose it before the installation.
   enabled: false
   # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`. Without one, the chart generates it.
   existingSecret: ""

@@ -17,6 +17,7 @@ mod init;
 mod join;
 mod key;
 mod local;
+mod password;
 mod received;
 mod recover;
 mod region;
@@ -75,6 +76,8 @@ enum Command {
     Region(region::Arguments),
     /// Manage users, keys and policies, and explain why a request is allowed or denied.
     Access(access::Arguments),
+    /// Print the password with which Prometheus or a browser reads a cluster that has credentials.
+    Password(password::Arguments),
     /// Report problems in the design of tables, and compare the cost of the two billing modes.
     Advise(advise::Arguments),
     /// Move all replicas off a node, so that it can be switched off.
@@ -128,6 +131,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Clock(arguments) => clock::run(&arguments),
         Command::Region(arguments) => return region::run(&arguments),
         Command::Access(arguments) => return access::run(&arguments),
+        Command::Password(arguments) => password::run(&arguments),
         Command::Advise(arguments) => advise::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),

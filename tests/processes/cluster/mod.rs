@@ -3,6 +3,8 @@
 
 pub(crate) mod port;
 
+use ringleader_auth::credentials::Credentials;
+use ringleader_auth::password;
 use ringleader_config::Config;
 use rustix::process::Pid;
 use serde_json::Value;
@@ -351,7 +353,19 @@ impl Cluster {
     }
 
     fn exchange(&self, id: usize, line: &str, operation: &str, body: &str) -> io::Result<String> {
-        self.exchange_with(id, line, "", operation, body)
+        let login = if line.starts_with("GET ") { self.login() } else { String::new() };
+        self.exchange_with(id, line, &login, operation, body)
+    }
+
+    /// Returns the header line with the monitoring password of the first key in the operator's
+    /// credentials or else in the file `keys`. Returns nothing if there is no such key.
+    pub(crate) fn login(&self) -> String {
+        let read = |name| std::fs::read_to_string(self.path(name));
+        let text = read(".aws/credentials").or_else(|_| read("keys")).unwrap_or_default();
+        let keys = Credentials::parse(&text).unwrap_or_default();
+        let Some((key, secret)) = keys.first() else { return String::new() };
+        let value = password::basic(key, &password::for_monitoring(&secret.secret_key));
+        format!("authorization: {value}\r\n")
     }
 
     /// Sends a request with the extra header lines `headers`, and returns the whole response.

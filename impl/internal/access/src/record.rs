@@ -102,8 +102,10 @@ impl Caller {
         let snapshot = self.access.directory.snapshot();
         let denial = result.as_ref().err().filter(|it| is_denial(it));
         let is_audited = |it: &Need<'_>| {
-            !Action::named(it.action).is_some_and(Action::is_data_access)
-                || self.is_audited(&snapshot, &it.resource)
+            // Monitoring reads the reports every few seconds, and would crowd out all other records.
+            it.action != "DescribeCluster"
+                && (!Action::named(it.action).is_some_and(Action::is_data_access)
+                    || self.is_audited(&snapshot, &it.resource))
         };
         if denial.is_none() {
             if !needs.iter().any(is_audited) {

@@ -15,4 +15,5 @@ mod authorization;
 pub mod credentials;
 pub mod expiry;
 pub mod issuer;
+pub mod password;
 pub mod signature;

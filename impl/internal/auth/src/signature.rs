@@ -4,6 +4,7 @@
 use super::authorization::{Authorization, incomplete};
 use super::credentials::{Credentials, Secret};
 use super::issuer::{Issuer, is_issued};
+use super::password::for_monitoring;
 use hyper::http::request::Parts;
 use ring::hmac;
 use ringleader_api::native::{Challenge, proof};
@@ -171,6 +172,24 @@ impl Verifier {
         let is_same =
             |it: Cow<'_, Secret>| bool::from(proof(&it.secret_key, challenge).ct_eq(shown));
         if self.secrets(access_key, session_token)?.any(is_same) { Ok(()) } else { Err(mismatch()) }
+    }
+
+    /// Checks the monitoring password of an access key.
+    ///
+    /// # Errors
+    /// Returns the error for the client if the key is unknown or the password does not match.
+    pub fn verify_password(&self, access_key: &str, shown: &str) -> Result<(), ApiError> {
+        let is_same = |it: &Secret| {
+            bool::from(for_monitoring(&it.secret_key).as_bytes().ct_eq(shown.as_bytes()))
+        };
+        let is_right = if is_issued(access_key) {
+            self.issuer.secret(access_key).as_ref().is_some_and(is_same)
+        } else {
+            self.credentials.find(access_key).iter().any(is_same)
+        };
+        is_right
+            .then_some(())
+            .ok_or_else(|| invalid("The key or its password is wrong.".to_owned()))
     }
 
     /// Returns the secrets of an access key whose session token is `token`. Fails if there are

@@ -18,6 +18,7 @@ pub mod agreed;
 pub mod archive;
 pub mod cache;
 mod declaration;
+mod exposure;
 mod kv;
 pub mod origin;
 pub mod placement;
@@ -157,19 +158,6 @@ impl Config {
             ringleader_system::read_text(path).map_err(|error| unusable(error.to_string()))?;
         let credentials = Credentials::parse(&text).map_err(unusable)?;
         Ok(Some(Verifier::new(credentials, self.region.clone()).with_issuer(self.issuer()?)))
-    }
-
-    /// Fails if clients must sign their requests but the peer port accepts any connection. A router
-    /// with keys of its own could join through that port, and serve all data.
-    fn check_peer_port(&self) -> Result<(), String> {
-        if self.is_open() || self.peer_secret_file.is_some() || self.peer_tls.is_some() {
-            return Ok(());
-        }
-        Err(format!(
-            "peer_secret_file: whoever reaches {} could read and change all data without credentials; \
-             set peer_secret_file or peer_tls on every node and router",
-            self.peer_address
-        ))
     }
 
     pub fn check(&self) -> Result<(), String> {

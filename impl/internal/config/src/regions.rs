@@ -1,6 +1,8 @@
 //! The settings of global tables.
 
 use super::Config;
+use super::tls::host_of;
+use super::web::is_loopback;
 use std::collections::BTreeMap;
 
 const BACKLOG_BYTES_MIN: u64 = 1 << 10;
@@ -41,6 +43,11 @@ impl Config {
                 .ok_or_else(malformed)?;
             if scheme == "https" && self.replication_authority.is_none() {
                 return Err(format!("regions: {url} needs replication_authority"));
+            }
+            if scheme == "http" && !self.insecure && !is_loopback(host_of(address)) {
+                return Err(format!(
+                    "regions: {url} would carry items in the clear; use https, or accept that with insecure = true"
+                ));
             }
             all.entry(name.to_owned()).or_default().push(url.to_owned());
         }

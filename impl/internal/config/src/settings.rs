@@ -237,9 +237,12 @@ settings! {
         /// What to do when the audit log is full.
         #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
         audit_when_full: WhenFull = WhenFull::Drop,
-        /// A file with the secret that all nodes share.
+        /// A file with the secret that all nodes share. It authenticates and encrypts their links.
         #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
         peer_secret_file: PathBuf,
+        /// Allow ports beyond loopback that authenticate nobody, and `http` URLs of other regions.
+        #[arg(long, value_name = "true|false", env = "RINGLEADER_INSECURE")]
+        insecure: bool = false,
         /// Let web pages of these origins use the API without credentials; `*` allows all.
         #[omit_if = "Vec::is_empty"]
         #[arg(long, value_name = "ORIGIN,...", env = "RINGLEADER_ALLOWED_ORIGINS", value_delimiter = ',')]
@@ -250,8 +253,7 @@ settings! {
         /// The certificate and key with which clients are served over `https`.
         #[arg(skip)]
         api_tls: ApiTls,
-        /// The certificates that encrypt connections between nodes, and that every peer must present. Either all nodes
-        /// have this setting or none does.
+        /// The certificates that every peer must present. Either all nodes have this setting or none does.
         #[arg(skip)]
         peer_tls: NodeTls,
     }

@@ -97,5 +97,8 @@ fn what_is_wrong_is_named() {
     let slow = format!("heartbeat_interval_ms = 200\n{GOOD}");
     let expected = "election_timeout_ms: 300 is less than two heartbeats of 200 ms";
     assert_eq!(load(&slow).unwrap_err(), expected);
-    assert!(load("id = ").unwrap_err().contains("line 1"));
+    let malformed = with("\naws_secret_access_key = pasted-secret");
+    assert!(malformed.contains("line 2") && !malformed.contains("pasted"), "{malformed}");
+    let regions = "regions = ['west=http://w.example:1']\nreplication_secret_file = 'secret'";
+    assert!(with(regions).contains("would carry items in the clear"));
 }

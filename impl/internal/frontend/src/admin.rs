@@ -1,18 +1,13 @@
-//! The routes for operators and their tools.
-//!
-//! Health, status, partitions and metrics are open to every client, because they show table names
-//! but no items.
-//!
-//! The flight recording, backups, drains and recoveries are *administrative* routes. They
-//! are served only to clients on the node's own machine, and never to a web page. If `credentials`
-//! is set, the request must also be signed with a key that is allowed the route's action.
+//! The handlers of the routes for operators and their tools. They check no rights, because
+//! [`guards`] calls them only for a client that may use the route.
 
-mod backups;
+pub(crate) mod backups;
 mod capacity;
 mod check;
 mod clock;
 mod drain;
 mod flight;
+pub(crate) mod guards;
 mod health;
 mod metrics;
 mod page;
@@ -20,22 +15,26 @@ mod partitions;
 mod query;
 mod recover;
 mod regions;
-mod routes;
 mod settings;
 mod status;
 
 use super::connections::Activity;
-use super::response::{HttpResponse, line, plain};
+use super::response::{CHECKSUM, HttpResponse, line, plain};
+use super::routes::{Admin, Probe, Report};
 use super::state::Server;
+use hyper::header::HOST;
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use query::Query;
+use ringleader_access::{Caller, Command};
+use ringleader_api::{ApiError, header};
 use ringleader_cluster::reply;
 use ringleader_cluster::service::Service;
 use ringleader_protocols::host::GroupId;
 
-/// The route of `ringleader access`, the only one with a body.
-pub(super) const ACCESS: &str = "/ringleader/access";
+fn json((status, document): (StatusCode, String)) -> HttpResponse {
+    plain(status, "application/json", document)
+}
 
 impl Server {
     /// Returns whether `/readyz` with this query should fail because the region is evacuated. A
@@ -45,98 +44,89 @@ impl Server {
         self.global.is_evacuated() && query != Some("exclude=evacuation")
     }
 
-    async fn answer_route(
-        &self,
-        (request, query): (&Parts, &Query),
-        authorized: Result<(), String>,
-        activity: &Activity,
-    ) -> Option<HttpResponse> {
-        let service = &self.service;
-        Some(match (&request.method, request.uri.path()) {
-            (&Method::GET, "/ringleader/status") => plain(
-                StatusCode::OK,
-                "application/json",
-                status::of(&self.service, self.has_credentials()),
-            ),
-            (&Method::GET, "/readyz") if self.settings.lacks_credentials() => {
+    async fn answer_probe(&self, probe: Probe, request: &Parts) -> HttpResponse {
+        match probe {
+            Probe::Root => {
+                let host = request.headers.get(HOST).and_then(|it| it.to_str().ok());
+                let text = format!("healthy: {} ", host.unwrap_or_default());
+                let checksum = header::body_checksum(text.as_bytes());
+                let mut response = plain(StatusCode::OK, "text/plain", text);
+                response.headers_mut().insert(&CHECKSUM, checksum.into());
+                response
+            }
+            Probe::Live => line(health::of_life(&self.service)),
+            Probe::Ready if self.settings.lacks_credentials() => {
                 line((StatusCode::SERVICE_UNAVAILABLE, super::signing::NO_CREDENTIALS))
             }
-            (&Method::GET, "/readyz") if self.is_evacuated_for(request.uri.query()) => {
+            Probe::Ready if self.is_evacuated_for(request.uri.query()) => {
                 line((StatusCode::SERVICE_UNAVAILABLE, "this region is evacuated"))
             }
-            (&Method::GET, "/ringleader/settings") => plain(
-                StatusCode::OK,
-                "application/json",
-                reply::body(&self.settings.document().await),
-            ),
-            (&Method::POST, "/ringleader/settings") => {
-                let (status, text) = settings::answer(&self.settings, query, authorized).await;
-                plain(status, "application/json", text)
-            }
-            (&Method::GET, "/ringleader/kv") => {
-                plain(StatusCode::OK, "application/json", reply::body(&self.kv.status()?))
-            }
-            (&Method::GET, "/metrics") => {
+            Probe::Ready => health::of_readiness(&self.health).await,
+        }
+    }
+
+    /// Returns a report, or `None` if this server has no such report.
+    async fn answer_report(
+        &self,
+        report: Report,
+        request: &Parts,
+        shows_keys: bool,
+    ) -> Option<HttpResponse> {
+        let (service, ok) = (&self.service, |document| json((StatusCode::OK, document)));
+        Some(match report {
+            Report::Capacity => ok(capacity::document(self.admission.as_ref(), shows_keys).await),
+            Report::Clock => ok(clock::report(service).await),
+            Report::Cluster => json(partitions::answer(&service.registry, true).await),
+            Report::Health => ok(reply::body(&self.health.survey().await.document())),
+            Report::Kv => ok(reply::body(&self.kv.status()?)),
+            Report::Metrics => {
                 plain(StatusCode::OK, "text/plain; version=0.0.4", self.metrics_text())
             }
-            (method, path) if let Some(route) = backups::Route::of(method, path) => {
-                Box::pin(self.answer_backups(route, query, authorized, activity)).await
-            }
-            (_, "/ringleader/regions") => {
-                regions::answer(&self.global, (&request.method, query), authorized).await
-            }
-            (&Method::GET, "/livez") => line(health::of_life(service)),
-            (&Method::GET, "/ringleader/capacity") => {
-                let shows_keys = authorized.is_ok();
-                plain(
-                    StatusCode::OK,
-                    "application/json",
-                    capacity::document(self.admission.as_ref(), shows_keys).await,
-                )
-            }
-            (&Method::GET, "/readyz") => health::of_readiness(&self.health).await,
-            (&Method::GET, "/ringleader/health") => {
-                let document = self.health.survey().await.document();
-                plain(StatusCode::OK, "application/json", reply::body(&document))
-            }
-            (&Method::GET, "/ringleader/safe-to-stop") => {
+            Report::Page => page::file(request.uri.path())?,
+            Report::Partitions => json(partitions::answer(&service.registry, false).await),
+            Report::Regions => ok(reply::body(&self.global.report().await)),
+            Report::SafeToStop => {
                 health::safe_to_stop(service, &self.health, request.uri.query()).await
             }
-            (&Method::GET, "/ringleader/flight") => match authorized {
-                Ok(()) => flight::answer(service, query).await,
-                Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
-            },
-            (&Method::GET | &Method::POST, "/ringleader/recover") => {
-                activity.set_busy(authorized.is_ok());
-                let (status, text) = Box::pin(recover::answer(
-                    &service.registry,
-                    (&request.method, query),
-                    authorized,
-                ))
-                .await;
-                activity.set_busy(false);
-                plain(status, "application/json", text)
-            }
-            (&Method::GET | &Method::POST, "/ringleader/check") => {
-                let (status, text) =
-                    Box::pin(check::answer(service, (&request.method, query), authorized)).await;
-                plain(status, "application/json", text)
-            }
-            (method @ (&Method::GET | &Method::POST), "/ringleader/clock") => {
-                let (status, text) = Box::pin(clock::answer(service, method, authorized)).await;
-                plain(status, "application/json", text)
-            }
-            (&Method::POST, "/ringleader/drain") => {
-                let (status, text) = drain::answer(&service.registry, query, authorized).await;
-                plain(status, "application/json", text)
-            }
-            (&Method::GET, path @ ("/ringleader/partitions" | "/ringleader/cluster")) => {
-                let (status, text) =
-                    partitions::answer(&service.registry, path.ends_with("cluster")).await;
-                plain(status, "application/json", text)
-            }
-            _ => return None,
+            Report::Settings => ok(reply::body(&self.settings.document().await)),
+            Report::Status => ok(status::of(service, self.has_credentials())),
         })
+    }
+
+    async fn answer_admin(
+        &self,
+        admin: Admin,
+        (method, query): (&Method, &Query),
+        activity: &Activity,
+    ) -> HttpResponse {
+        let service = &self.service;
+        activity.set_busy(true);
+        let response = match admin {
+            Admin::AcceptClock => json(Box::pin(clock::accept(service)).await),
+            Admin::Backups(route) => Box::pin(self.answer_backups(route, query)).await,
+            Admin::ChangeSettings => json(settings::answer(&self.settings, query).await),
+            Admin::Check => json(Box::pin(check::answer(service, (method, query))).await),
+            Admin::Drain => json(drain::answer(&service.registry, query).await),
+            Admin::Flight => flight::answer(service, query).await,
+            Admin::Recover => {
+                json(Box::pin(recover::answer(&service.registry, (method, query))).await)
+            }
+            Admin::SwitchRegion => json(regions::switch(&self.global, query).await),
+        };
+        activity.set_busy(false);
+        response
+    }
+
+    async fn answer_access(
+        &self,
+        command: &Command,
+        caller: &Caller,
+    ) -> Result<HttpResponse, ApiError> {
+        if let Ok(names) = self.global.other_regions().await {
+            self.access.other_regions.replace(names);
+        }
+        let answer = caller.run(command, self.verifier()?.as_ref().map(|it| &it.issuer)).await?;
+        Ok(json((StatusCode::OK, reply::body(&answer))))
     }
 }
 

@@ -1,5 +1,5 @@
-//! HTTP on the API port. Checks the size limits and the origin of every request, and then routes
-//! it.
+//! HTTP on the API port. Checks the size limits and the origin of every request, and then passes it
+//! to the guard of its [`Route`].
 
 mod api;
 pub(super) mod body;
@@ -9,9 +9,11 @@ pub(super) mod origin;
 mod other_service;
 mod replication;
 
+use super::admin::guards::Visit;
 use super::connections::Activity;
 use super::front::Front;
 use super::response::{CHECKSUM, HttpResponse, line, plain};
+use super::routes::{Probe, Route};
 use super::state::{Client, Ends, Server};
 use hyper::body::Incoming;
 use hyper::header::{
@@ -80,27 +82,33 @@ impl Front {
         let user_agent = request.headers().get(USER_AGENT).cloned();
         let from =
             Requester::new(client.ends.client.ip(), user_agent, &self.random, Instant::now());
-        let (id, is_api) = (from.request_id(), request.uri().path() == "/");
+        let (id, route) = (from.request_id(), Route::of(request.method(), request.uri().path()));
+        let is_for_clients = request.uri().path() == "/" || route == Some(Route::Kv);
+        let is_signed = || self.shared.verifier.get().is_some();
         let is_allowed = request.headers().get(ORIGIN).map(|origin| {
-            (is_api || kv::is_route(request.uri().path())) && self.shared.verifier.get().is_some()
+            is_for_clients && is_signed()
                 || origin.to_str().is_ok_and(|it| self.shared.origins.allows(it))
         });
+        // A browser names the origin of every other request.
+        let may_be_rebound = matches!(*request.method(), Method::GET | Method::HEAD)
+            && !matches!(route, None | Some(Route::Probe(_)))
+            && !is_signed();
+        let is_foreign_host = || {
+            let host = request.headers().get(HOST).map(|it| it.to_str().unwrap_or("."));
+            host.is_some_and(|it| !self.shared.origins.allows_host(it))
+        };
         let refusal = too_long(&request)
-            .or_else(|| (is_allowed == Some(false)).then_some(Refusal::ForeignOrigin));
-        let content_type = api::content_type(request.headers());
-        let mut response = match content_type {
-            Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
+            .or_else(|| (is_allowed == Some(false)).then_some(Refusal::ForeignOrigin))
+            .or_else(|| (may_be_rebound && is_foreign_host()).then_some(Refusal::ForeignHost));
+        let is_preflight = is_allowed.is_some() && request.method() == Method::OPTIONS;
+        let mut response = match (refusal, route) {
+            (None, _) if is_preflight && is_for_clients => preflight(request.headers()),
+            (None, Some(Route::Api)) if let Some(of) = api::content_type(request.headers()) => {
                 self.answer_api(request.into_parts(), of, from, client).await
             }
-            _ if refusal.is_none() && kv::is_route(request.uri().path()) => {
-                if request.method() == Method::OPTIONS && is_allowed.is_some() {
-                    preflight(request.headers())
-                } else {
-                    Box::pin(self.answer_kv(request, from, client)).await
-                }
-            }
+            (None, Some(Route::Kv)) => Box::pin(self.answer_kv(request, from, client)).await,
             // Box the rare case, so that it does not enlarge the future of every request.
-            _ => Box::pin(self.pass_on(request, refusal, from, client)).await,
+            _ => Box::pin(self.pass_on(request, (refusal, route), from, client)).await,
         };
         let id = HeaderValue::from_bytes(&id).expect("a request id is letters and digits");
         let headers = response.headers_mut();
@@ -116,7 +124,7 @@ impl Front {
     async fn pass_on(
         &self,
         request: Request<Incoming>,
-        refusal: Option<Refusal>,
+        (refusal, route): (Option<Refusal>, Option<Route>),
         from: Requester,
         client: &Arc<Client>,
     ) -> HttpResponse {
@@ -125,12 +133,12 @@ impl Front {
             if request.method() == Method::POST {
                 server.await_settings().await;
             }
-            Ok(if refusal.is_none() && request.uri().path() == ringleader_global::ROUTE {
+            Ok(if refusal.is_none() && route == Some(Route::Replication) {
                 Box::pin(server.answer_region(request, caller, &client.activity)).await
             } else {
                 Box::pin(server.answer_other(
                     request,
-                    refusal,
+                    (refusal, route),
                     caller,
                     (client.ends, &client.activity),
                 ))
@@ -146,7 +154,7 @@ impl Server {
     async fn answer_other(
         &self,
         request: Request<Incoming>,
-        refusal: Option<Refusal>,
+        (refusal, route): (Option<Refusal>, Option<Route>),
         caller: &Caller,
         (ends, activity): (Ends, &Activity),
     ) -> HttpResponse {
@@ -154,40 +162,30 @@ impl Server {
         let mut share = self.shared.bodies.share();
         let mut sent = bytes::Bytes::new();
         let is_about_key = other_service::is_about_key(&parts);
-        if parts.uri.path() == super::admin::ACCESS && ends.is_local() || is_about_key {
+        if route == Some(Route::Access) && ends.is_local() || is_about_key {
             sent =
                 api::in_time(body::read(&mut body, &mut share)).await.flatten().unwrap_or_default();
         }
         // Discard the rest, because no other route takes a body. If the body does not arrive in
         // time, the connection is closed after the response.
         let _ = api::in_time(body::discard(body)).await;
-        let (status, content_type, body) = match (&parts.method, parts.uri.path()) {
-            (_, path) if let Some(refusal) = refusal => refusal.worded_for(path),
-            (&Method::OPTIONS, "/") if parts.headers.contains_key(ORIGIN) => {
-                return preflight(&parts.headers);
-            }
-            (_, "/")
-                if is_about_key
-                    && let Some(response) =
-                        other_service::default_key(&sent, &self.shared.region) =>
-            {
-                return response;
-            }
-            (_, "/") if let Some(response) = other_service::refusal(&parts) => return response,
-            (&Method::GET, "/") => {
-                let host = parts.headers.get(HOST).and_then(|it| it.to_str().ok());
-                let text = format!("healthy: {} ", host.unwrap_or(&self.service.endpoint));
-                (StatusCode::OK, "text/plain", text.into())
-            }
-            _ => match self.answer_admin((&parts, &sent), caller, (ends, activity)).await {
-                Some(response) => return response,
-                // Check for another service only after our own routes, because a monitoring system
-                // may sign its requests to them for any service.
-                None if let Some(response) = other_service::refusal(&parts) => return response,
-                None => {
-                    (StatusCode::NOT_FOUND, "text/xml", "<UnknownOperationException/>\n".into())
-                }
-            },
+        let visit = Visit { request: &parts, body: &sent, caller, ends, activity };
+        // `GET /` is also how S3 lists buckets. Our other routes come before other services, because
+        // a monitoring system may sign its requests to them for any service.
+        let is_for_another =
+            route == Some(Route::Probe(Probe::Root)) && other_service::refusal(&parts).is_some();
+        let (status, content_type, body) = if let Some(refusal) = refusal {
+            refusal.worded_for(route)
+        } else if let Some(route) = route.filter(|_| !is_for_another)
+            && let Some(response) = self.answer_guarded(route, visit).await
+        {
+            return response;
+        } else if is_about_key && let Some(response) = other_service::default_key(&parts, &sent) {
+            return response;
+        } else if let Some(response) = other_service::refusal(&parts) {
+            return response;
+        } else {
+            (StatusCode::NOT_FOUND, "text/xml", "<UnknownOperationException/>\n".into())
         };
         let checksum = HeaderValue::from(header::body_checksum(&body));
         let mut response = plain(status, content_type, body);
@@ -202,12 +200,14 @@ enum Refusal {
     /// The request line and headers are longer than the API allows.
     TooLong(StatusCode),
     ForeignOrigin,
+    /// The `Host` header has a name that anyone may have pointed at this machine.
+    ForeignHost,
 }
 
 impl Refusal {
     /// Returns the status, content type and body of the refusal, in the format of the API that
-    /// serves `path`.
-    fn worded_for(self, path: &str) -> (StatusCode, &'static str, Vec<u8>) {
+    /// serves `route`.
+    fn worded_for(self, route: Option<Route>) -> (StatusCode, &'static str, Vec<u8>) {
         let (status, code, message) = match self {
             Self::TooLong(status) => {
                 let message =
@@ -215,18 +215,23 @@ impl Refusal {
                 (status, "invalid-request", message)
             }
             Self::ForeignOrigin => {
-                let message = "Web pages of this origin may not use this node: add it to allowed_origins, or to -cors of `ringleader local`";
+                let message =
+                    "Web pages of this origin may not use this node: add it to allowed_origins";
+                (StatusCode::FORBIDDEN, "access-denied", message.to_owned())
+            }
+            Self::ForeignHost => {
+                let message = "A node without credentials is not read under this host name: use an IP address or localhost, or add http://HOST:PORT to allowed_origins";
                 (StatusCode::FORBIDDEN, "access-denied", message.to_owned())
             }
         };
         match self {
-            _ if kv::is_route(path) => (
+            _ if route == Some(Route::Kv) => (
                 status,
                 "application/json",
                 Reply::error(status.as_u16(), code, message).body.into(),
             ),
             Self::TooLong(_) => (status, "text/plain", (message + "\n").into()),
-            Self::ForeignOrigin => (
+            Self::ForeignOrigin | Self::ForeignHost => (
                 status,
                 header::CONTENT_TYPE,
                 ApiError::new(ErrorKind::AccessDenied, message).encode(),

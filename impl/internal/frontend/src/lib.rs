@@ -1,6 +1,6 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 //!
-//! An HTTP request passes through these stages:
+//! [`routes`] lists every route with its guard. A request of the API passes through these stages:
 //!
 //! 1. A [`front`] reads, authenticates and parses it, on one of the front-end [`threads`].
 //! 2. The [`relay`] takes the call to the protocol thread ([`calls`]).
@@ -36,6 +36,7 @@ mod relay;
 pub mod reply;
 mod response;
 mod route;
+mod routes;
 mod session;
 mod shutdown;
 mod signing;
@@ -43,6 +44,8 @@ mod state;
 mod statements;
 mod threads;
 mod transport;
+
+pub use routes::PEER_ADDRESS;
 
 use answers::AnswerMemory;
 use connections::Connections;

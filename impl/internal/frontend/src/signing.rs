@@ -123,7 +123,9 @@ impl Server {
     /// has no credentials and may not accept unsigned requests.
     pub(super) fn verifier(&self) -> Result<Option<Arc<Verifier>>, ApiError> {
         let why = match self.keys.verifier.get() {
-            None if !self.serves_clients => "this storage node has no credentials to check it with",
+            None if !self.serves_clients => {
+                "this storage node has no `credentials` with which to check a key; set them, or use a router"
+            }
             None if self.settings.lacks_credentials() => NO_CREDENTIALS,
             None if !self.settings.is_known() => NOT_REACHED,
             verifier => return Ok(verifier),

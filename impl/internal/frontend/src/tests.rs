@@ -6,6 +6,7 @@ mod http;
 mod native;
 mod operations;
 mod partitions;
+mod routes;
 
 use super::*;
 use bytes::BytesMut;

@@ -65,7 +65,7 @@ impl Monitor {
         self.notices.watch(Condition::StartFails, &rehearsals, |it| it.obstacle.borrow().clone());
         self.notices.watch(Condition::Expiring, &rehearsals, |it| it.expiring.borrow().clone());
         rehearsals.is_started.set(true);
-        let had_keys = has_keys(running);
+        let had_keys = running.guards_peer_port();
         let rehearsing = async move {
             loop {
                 let is_failing = rehearsals.obstacle.borrow().is_some();
@@ -98,10 +98,6 @@ impl Rehearsals {
     }
 }
 
-fn has_keys(config: &Config) -> bool {
-    config.peer_secret_file.is_some() || config.peer_tls.is_some()
-}
-
 fn joined(parts: Vec<String>) -> Option<String> {
     parts.into_iter().reduce(|all, it| format!("{all}; {it}"))
 }
@@ -118,7 +114,7 @@ async fn rehearse(node: &Node, load: Load, had_keys: bool) -> Result<Vec<String>
     let (expiring, tls, config) =
         blocking(Work::Read, reading).await.map_err(|it: Failure| it.to_string())?;
     let cluster = config.cluster(node.cluster().identity()).map_err(|it| it.to_string())?;
-    let keys = (had_keys || has_keys(&config)).then_some((cluster, tls));
+    let keys = (had_keys || config.guards_peer_port()).then_some((cluster, tls));
     let mut peers: Vec<_> = node.peers().into_iter().filter(|&it| node.answers(it)).collect();
     peers.sort_by_key(|&it| (it < node.id(), it));
     let connect = |peer| {

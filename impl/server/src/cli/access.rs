@@ -1,7 +1,6 @@
 //! `ringleader access`: users, keys, policies and audited tables.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_access::Command;
@@ -43,8 +42,6 @@ pub(crate) struct Arguments {
     #[arg(long, global = true)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
@@ -68,9 +65,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
             .map_err(|it| Failure::Configuration(format!("{path}: {it}")))?
             .into();
     }
-    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let silent = |error: io::Error| endpoint::failure(at, &error);
     let (signer, body) = (
-        arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?,
+        arguments.trust.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?,
         body.to_string(),
     );
     let request = (Method::POST, "/ringleader/access", body.as_bytes());

@@ -2,7 +2,6 @@
 //! modes.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use hyper::Method;
 use ringleader_admission::report::{DISTINCT_KEYS_MAX, Report, SourceReport, TrafficReport};
 use ringleader_system::exit::Failure;
@@ -50,8 +49,6 @@ pub(crate) struct Arguments {
     json: bool,
     #[command(flatten)]
     trust: Trust,
-    #[command(flatten)]
-    key: Key,
 }
 
 #[derive(Debug, Deserialize)]
@@ -126,10 +123,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn fetch(arguments: &Arguments) -> Result<Report, Failure> {
-    let Arguments { endpoint, trust, key, .. } = arguments;
+    let Arguments { endpoint, trust, .. } = arguments;
     let failed = |why: &dyn std::fmt::Display| Failure::NoAnswer(format!("{endpoint}: {why}"));
-    let signer =
-        key.signer_for(&endpoint::status(endpoint, trust).map_err(|error| failed(&error))?.reply)?;
+    let status =
+        endpoint::status(endpoint, trust).map_err(|it| endpoint::failure(endpoint, &it))?;
+    let signer = trust.key.signer_for(&status)?;
     let request = (Method::GET, "/ringleader/capacity");
     match endpoint::exchange(endpoint, request, TIMEOUT, trust, signer.as_ref()) {
         Ok((200, document)) => serde_json::from_value(document).map_err(|error| failed(&error)),

@@ -2,7 +2,6 @@
 //! prints the differences.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_check::{Progress, Stage};
@@ -45,16 +44,13 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let status = endpoint::status(&arguments.endpoint, &arguments.trust);
-    let status =
-        status.map_err(|error| Failure::NoAnswer(format!("{}: {error}", arguments.endpoint)))?;
-    let result = follow(arguments, arguments.key.signer_for(&status)?.as_ref())?;
+    let status = status.map_err(|error| endpoint::failure(&arguments.endpoint, &error))?;
+    let result = follow(arguments, arguments.trust.key.signer_for(&status)?.as_ref())?;
     if arguments.json {
         print(&reply::body(&result));
     } else {

@@ -1,7 +1,6 @@
 //! `ringleader clock`: shows the nodes' clocks, or makes the cluster accept this machine's time.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_cluster::clock::reply::ClockReport;
@@ -41,17 +40,15 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { endpoint: at, trust, .. } = arguments;
-    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let silent = |error: io::Error| endpoint::failure(at, &error);
     let status = endpoint::status(at, trust).map_err(silent)?;
     let (method, signer) = if arguments.accept {
-        (Method::POST, arguments.key.signer_for(&status)?)
+        (Method::POST, arguments.trust.key.signer_for(&status)?)
     } else {
         (Method::GET, None)
     };

@@ -55,8 +55,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Runs the startup checks that come after loading the configuration and that do not need the
 /// store.
 fn check(config: &Config) -> Result<(), Failure> {
-    config.api_address.resolve("api_address")?;
-    config.peer_address.resolve("peer_address")?;
+    config.api_socket()?;
+    config.peer_socket()?;
     store::encryption::check_key(config)?;
     if config.encryption_key_file.is_none() {
         ringleader_cluster::store::engine::of(config)?;

@@ -43,9 +43,12 @@ A node that dies is reported and not restarted: start it again by the line that 
 Exit codes: 0 asked to stop, 2 arguments or a taken port, 4 a node could not start or all died.")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct Arguments {
-    /// The address on which the API listens. Without --credentials, whoever reaches it can read and change all data.
+    /// The address on which the API listens. Beyond loopback it needs --credentials or --insecure.
     #[arg(long, value_name = "IP", default_value_t = Ipv4Addr::LOCALHOST.into())]
     host: IpAddr,
+    /// Let anyone who reaches --host read and change all data.
+    #[arg(long)]
+    insecure: bool,
     /// The first node's API port; the others have the next ones. With 0, each takes a free port.
     #[arg(long, default_value_t = 8000, value_parser = clap::value_parser!(u16).range(..=65_533))]
     port: u16,

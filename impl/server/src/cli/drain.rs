@@ -1,7 +1,6 @@
 //! `ringleader drain`: moves all replicas off a node, and waits until it may be switched off.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::reason;
 use hyper::Method;
 use ringleader_frontend::reply::partitions::State;
@@ -48,21 +47,19 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { endpoint: at, trust, cancel, .. } = arguments;
-    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let silent = |error: io::Error| endpoint::failure(at, &error);
     let status = endpoint::status(at, trust).map_err(silent)?;
     let node = arguments.node.or(status.id);
     let node = node.ok_or_else(|| Failure::Configuration("name a node with --node".to_owned()))?;
     if *cancel && arguments.node.is_none() {
         check_cancelled_node(arguments, node)?;
     }
-    let signer = arguments.key.signer_for(&status)?;
+    let signer = arguments.trust.key.signer_for(&status)?;
     let path = format!("/ringleader/drain?node={node}{}", if *cancel { "&cancel" } else { "" });
     let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
     let (code, answer) = answer.map_err(silent)?;

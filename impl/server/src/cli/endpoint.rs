@@ -1,18 +1,23 @@
 //! Sends single HTTP requests to a node's API address, for the subcommands that talk to running
 //! nodes.
 
+use super::key::Key;
 use super::received::{Received, reason};
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, HOST, HeaderValue, UPGRADE};
 use hyper::{Method, Request};
+use ringleader_auth::password;
 use ringleader_client::http;
 use ringleader_cluster::clock::unix_ms;
 use ringleader_config::tls::{self, host_of};
+use ringleader_frontend::PEER_ADDRESS;
 use ringleader_frontend::reply::partitions;
 use ringleader_frontend::reply::status::StatusDocument;
 use ringleader_health::reply::HealthReport;
+use ringleader_node::Cluster;
 use ringleader_sigv4::Signer;
+use ringleader_system::exit::Failure;
 use ringleader_system::{self as system, too_slow};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -43,31 +48,59 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(30);
 /// partition.
 const ANSWER_LENGTH_MAX: usize = 256 << 20;
 
-/// The TLS options for connecting to a node whose API is encrypted.
-#[derive(Debug, Default, clap::Args)]
+/// How a command and a node come to trust each other.
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct Trust {
+    #[command(flatten)]
+    pub(super) key: Key,
     /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
     #[arg(long, value_name = "FILE", global = true)]
     authority: Option<PathBuf>,
+}
+
+/// How a request shows who sends it.
+#[derive(Clone, Copy)]
+enum Login<'a> {
+    None,
+    Signature(&'a Signer),
+    /// The value of the `Authorization` header.
+    Password(&'a str),
+}
+
+/// Returns the failure of a command whose request to `endpoint` has ended with an error.
+pub(super) fn failure(endpoint: &str, error: &io::Error) -> Failure {
+    let message = format!("{endpoint}: {error}");
+    if is_denial(error) { Failure::Configuration(message) } else { Failure::NoAnswer(message) }
+}
+
+/// Returns whether a node has answered, but wants another key.
+pub(super) fn is_denial(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied
 }
 
 /// Fetches the status document of a node.
 pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Received<StatusDocument>> {
     match exchange(endpoint, (Method::GET, STATUS), TIMEOUT, trust, None)? {
         (200, document) => received(document),
-        _ => Err(no_node()),
+        (_, document) => Err(reason(&document).map_or_else(no_node, io::Error::other)),
     }
 }
 
-/// Returns the status document of a node over plain HTTP, without blocking the thread.
-pub(super) async fn plain_status(endpoint: &str) -> io::Result<Received<StatusDocument>> {
+/// Asks the node at an API address for its peer address, over plain HTTP and without blocking the
+/// thread. If the node keeps its status from strangers, proves that this process has the peer secret.
+pub(super) async fn peer_address(endpoint: &str, cluster: &Cluster) -> Option<String> {
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
-    let request = build(authority, (Method::GET, STATUS, b""), None)?;
-    let stream = system::connect(authority, TIMEOUT, None).await?;
-    match within(2 * TIMEOUT, send(stream, request)).await? {
-        (200, document) => received(document),
-        _ => Err(no_node()),
+    let get = async |path, login: Login<'_>| {
+        let request = build(authority, (Method::GET, path, b""), login).ok()?;
+        let stream = system::connect(authority, TIMEOUT, None).await.ok()?;
+        within(2 * TIMEOUT, send(stream, request)).await.ok()
+    };
+    let (code, mut document) = get(STATUS, Login::None).await?;
+    if matches!(code, 401 | 403) {
+        let password = password::bearer(cluster.lookup_password()?);
+        (_, document) = get(PEER_ADDRESS, Login::Password(&password)).await?;
     }
+    document["peer_address"].as_str().map(str::to_owned)
 }
 
 /// Fetches the nodes and partitions of the cluster to which a node belongs.
@@ -117,12 +150,38 @@ pub(super) fn exchange(
 }
 
 /// Sends one request with a body, and returns the status and the JSON document of its answer.
+///
+/// If a report needs a key, the request is sent again with the key's monitoring password. Unlike a
+/// signature, that works without knowing the node's region, and while the node's clock is wrong.
 pub(super) fn exchange_body(
     endpoint: &str,
     request: (Method, &str, &[u8]),
     timeout: Duration,
     trust: &Trust,
     signer: Option<&Signer>,
+) -> io::Result<(u16, Value)> {
+    let ask = |login: Login<'_>| exchange_once(endpoint, request.clone(), timeout, trust, login);
+    let denial = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
+    if let Some(signer) = signer {
+        return ask(Login::Signature(signer));
+    }
+    let mut answer = ask(Login::None)?;
+    if answer.0 == 401 {
+        let (user, shown) = trust.key.monitoring_login().map_err(|it| denial(it.to_string()))?;
+        answer = ask(Login::Password(&password::basic(&user, &shown)))?;
+    }
+    match reason(&answer.1) {
+        Some(why) if matches!(answer.0, 401 | 403) && request.0 == Method::GET => Err(denial(why)),
+        Some(_) | None => Ok(answer),
+    }
+}
+
+fn exchange_once(
+    endpoint: &str,
+    request: (Method, &str, &[u8]),
+    timeout: Duration,
+    trust: &Trust,
+    login: Login<'_>,
 ) -> io::Result<(u16, Value)> {
     let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
     let authority = authority.trim_end_matches('/');
@@ -132,7 +191,7 @@ pub(super) fn exchange_body(
         ("https", None) => return Err(io::Error::other("https needs --authority FILE")),
         _ => return Err(io::Error::other("the endpoint is neither http nor https")),
     };
-    let (request, stream) = (build(authority, request, signer)?, connect(authority)?);
+    let (request, stream) = (build(authority, request, login)?, connect(authority)?);
     stream.set_nonblocking(true)?;
     let asking = async move {
         let stream = TcpStream::from_std(stream)?;
@@ -155,16 +214,21 @@ pub(super) fn exchange_body(
     })
 }
 
-/// Builds a request, and signs the request if there is a signer.
 fn build(
     authority: &str,
     (method, path, body): (Method, &str, &[u8]),
-    signer: Option<&Signer>,
+    login: Login<'_>,
 ) -> io::Result<Request<Full<Bytes>>> {
     let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
     let (mut head, ()) = request.map_err(io::Error::other)?.into_parts();
-    if let Some(signer) = signer {
-        signer.sign(&mut head, body, unix_ms() / 1_000).map_err(io::Error::other)?;
+    match login {
+        Login::None => {}
+        Login::Signature(signer) => {
+            signer.sign(&mut head, body, unix_ms() / 1_000).map_err(io::Error::other)?;
+        }
+        Login::Password(value) => {
+            head.headers.insert(AUTHORIZATION, value.try_into().map_err(io::Error::other)?);
+        }
     }
     head.headers.insert(CONTENT_LENGTH, body.len().into());
     head.headers.insert(CONNECTION, HeaderValue::from_static("close"));

@@ -226,8 +226,8 @@ pub(super) async fn ask(config: &Config, seeds: &[String]) -> Result<Joined, Fai
 }
 
 /// Treats `seed` as an API address, and asks the node there for its peer address.
-pub(super) fn peer_address(seed: String, _: Cluster) -> LocalBoxFuture<Option<String>> {
-    Box::pin(async move { endpoint::plain_status(&seed).await.ok()?.reply.node?.peer_address })
+pub(super) fn peer_address(seed: String, cluster: Cluster) -> LocalBoxFuture<Option<String>> {
+    Box::pin(async move { endpoint::peer_address(&seed, &cluster).await })
 }
 
 /// Returns the ids and addresses of the other nodes: those in `registered` and those that the

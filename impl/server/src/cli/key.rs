@@ -1,6 +1,7 @@
-//! The access key with which a subcommand signs an administrative request.
+//! The access key with which a subcommand authenticates its requests.
 
 use ringleader_auth::credentials::{Credentials, Secret};
+use ringleader_auth::password;
 use ringleader_frontend::reply::status::StatusDocument;
 use ringleader_sigv4::Signer;
 use ringleader_system::exit::Failure;
@@ -8,11 +9,11 @@ use std::env;
 use std::path::PathBuf;
 
 /// The flags that say where to find the access key.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(super) struct Key {
-    /// Sign with a key of this credentials file, where a request needs a signature.
+    /// Use a key of this credentials file, if the cluster asks for one.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS", global = true)]
-    credentials: Option<PathBuf>,
+    pub(super) credentials: Option<PathBuf>,
     /// The profile of the credentials file; by default `default`, or else any.
     #[arg(long, value_name = "NAME", env = "AWS_PROFILE", global = true)]
     profile: Option<String>,
@@ -24,6 +25,12 @@ impl Key {
     pub(super) fn signer_for(&self, status: &StatusDocument) -> Result<Option<Signer>, Failure> {
         let node = status.node.as_ref().filter(|it| it.signatures);
         node.map(|it| signer(self, &it.region)).transpose()
+    }
+
+    /// Returns the key's id and its monitoring password.
+    pub(super) fn monitoring_login(&self) -> Result<(String, String), Failure> {
+        let Signer { access_key, secret_key, .. } = signer(self, "")?;
+        Ok((access_key, password::for_monitoring(&secret_key)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! `ringleader local`: a stand-in for `DynamoDB` Local, with its command line and its defaults.
+//! `ringleader local`: a stand-in for `DynamoDB` Local, with its command line.
 //!
 //! Without `-sharedDb`, each pair of access key and region has its own database. Each database is a
 //! single-node cluster within this process, and the main thread forwards each request to the right
@@ -16,6 +16,7 @@ use ringleader_system::exit::Failure;
 use ringleader_system::process::{self, print};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -31,7 +32,7 @@ use tokio::net::TcpListener;
   ringleader local -sharedDb -dbPath ./data -port 8001
   ringleader -jar DynamoDBLocal.jar -sharedDb     # the arguments of Java are skipped
 
-Each flag takes one dash or two. Any access key is accepted, so whoever reaches the port can read and change all data.
+Each flag takes one dash or two. Any access key is accepted, so by default only this machine and its web pages are served.
 Exit codes: 0 asked to stop, 2 arguments or a taken port, 4 the database could not start."
 )]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -39,8 +40,8 @@ pub(crate) struct Arguments {
     /// The port; 0 takes a free one.
     #[arg(long, default_value_t = 8000)]
     port: u16,
-    /// The address to listen on [default: all].
-    #[arg(long, value_name = "IP")]
+    /// The address to listen on; `::` means all. Whoever reaches it can read and change all data [default: loopback].
+    #[arg(long, value_name = "IP", env = "RINGLEADER_LOCAL_HOST")]
     host: Option<IpAddr>,
     /// Keep nothing when the program stops.
     #[arg(long = "inMemory", conflicts_with = "db_path")]
@@ -51,8 +52,8 @@ pub(crate) struct Arguments {
     /// Use one database for all clients, instead of one for each access key and region.
     #[arg(long = "sharedDb")]
     shared_db: bool,
-    /// The web origins or domains whose pages may send requests.
-    #[arg(long, value_name = "ORIGIN,...", default_value = "*", value_delimiter = ',')]
+    /// The web origins or domains whose pages may send requests, besides those of this machine; `*` allows all.
+    #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
     cors: Vec<String>,
     /// Refuse what AWS refuses, and show the table states that AWS shows.
     #[arg(long)]
@@ -181,7 +182,7 @@ fn warn_once(error: &ApiError) {
 
 async fn local(arguments: &Arguments) -> Result<(), Failure> {
     let asked = stop_request(arguments.stop_with_stdin)?;
-    let listener = listen(arguments).await?;
+    let listeners = listen(arguments).await?;
     let directory = (!arguments.in_memory).then(|| arguments.db_path.clone().unwrap_or(".".into()));
     let descriptors = process::client_connections(1, 0, 0)?;
     let running_max = (descriptors / 2 / DESCRIPTORS_PER_DATABASE).clamp(1, RUNNING_MAX);
@@ -195,14 +196,15 @@ async fn local(arguments: &Arguments) -> Result<(), Failure> {
         if arguments.shared_db {
             databases.open(None).await?.address().await?;
         }
-        let address = listener.local_addr().map_err(|it| Failure::Configuration(it.to_string()))?;
+        let address =
+            listeners[0].local_addr().map_err(|it| Failure::Configuration(it.to_string()))?;
         let host = if address.ip().is_unspecified() {
             (Ipv4Addr::LOCALHOST, address.port()).into()
         } else {
             address
         };
         print(&format!("ringleader local ready: http://{host}"));
-        proxy::serve(listener, connections, &databases).await
+        proxy::serve(&listeners, connections, &databases).await
     };
     let ended = tokio::select! {
     _ = asked => Ok(()),
@@ -212,22 +214,28 @@ async fn local(arguments: &Arguments) -> Result<(), Failure> {
     ended
 }
 
-async fn listen(&Arguments { host, port, .. }: &Arguments) -> Result<TcpListener, Failure> {
-    let bound = match host {
-        Some(host) => TcpListener::bind((host, port)).await,
-        // A client may resolve `localhost` to IPv4 or IPv6. Prefer a dual-stack listener, which
-        // accepts both, and fall back to IPv4.
-        None => match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
-            Ok(listener) if rustix::net::sockopt::ipv6_v6only(&listener) == Ok(false) => {
-                Ok(listener)
+/// Opens the port. A client may resolve `localhost` to IPv4 or IPv6, so both are served if the machine
+/// has them.
+async fn listen(&Arguments { host, port, .. }: &Arguments) -> Result<Vec<TcpListener>, Failure> {
+    let bind = async |host: IpAddr, port| TcpListener::bind((host, port)).await;
+    let binding = async {
+        Ok(match host {
+            None => {
+                let first = bind(Ipv4Addr::LOCALHOST.into(), port).await?;
+                let second = bind(Ipv6Addr::LOCALHOST.into(), first.local_addr()?.port()).await;
+                [first].into_iter().chain(second.ok()).collect()
             }
-            other => {
-                drop(other);
-                TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await
+            Some(host) if host == Ipv6Addr::UNSPECIFIED => {
+                let is_dual = |it: &TcpListener| rustix::net::sockopt::ipv6_v6only(it) == Ok(false);
+                match bind(host, port).await.ok().filter(is_dual) {
+                    Some(listener) => vec![listener],
+                    None => vec![bind(Ipv4Addr::UNSPECIFIED.into(), port).await?],
+                }
             }
-        },
+            Some(host) => vec![bind(host, port).await?],
+        })
     };
-    bound.map_err(|error| Failure::Configuration(format!("-port {port}: {error}")))
+    binding.await.map_err(|it: io::Error| Failure::Configuration(format!("-port {port}: {it}")))
 }
 
 /// Converts the values of `-cors` to origins. A bare domain allows both its HTTP and its HTTPS

@@ -1,7 +1,6 @@
 //! `ringleader recover`: shows the plan of a recovery, asks for a confirmation, and waits for the end.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use ringleader_cluster::recovery::{Plan, Progress, Stage};
@@ -76,8 +75,6 @@ pub(crate) struct Arguments {
     #[arg(last = true, value_name = "SETTINGS", requires = "store")]
     settings: Vec<OsString>,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
@@ -101,7 +98,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     }
     let status = endpoint::status(&arguments.endpoint, &arguments.trust)
         .map_err(|it| silent(arguments, &it))?;
-    let session = Session { arguments, signer: arguments.key.signer_for(&status)? };
+    let session = Session { arguments, signer: arguments.trust.key.signer_for(&status)? };
     let plan = session.post(false)?.plan;
     let (outcome, progress) = session.carry_out(&plan)?;
     if arguments.json {
@@ -205,7 +202,7 @@ impl Session<'_> {
 }
 
 fn silent(arguments: &Arguments, error: &io::Error) -> Failure {
-    Failure::NoAnswer(format!("{}: {error}", arguments.endpoint))
+    endpoint::failure(&arguments.endpoint, error)
 }
 
 fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

@@ -1,7 +1,6 @@
 //! `ringleader region`: shows a region's replication, and cuts, evacuates or restores the region.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{Received, reason};
 use super::status::{REGIONS, region_lines, regions};
 use hyper::Method;
@@ -49,8 +48,6 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
@@ -88,16 +85,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     Ok(if matches!(delivery, Some(Err(_))) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-fn silent(at: &str, error: &io::Error) -> Failure {
-    Failure::NoAnswer(format!("{at}: {error}"))
-}
-
 /// Finds a node in the requested region, and returns its endpoint and its replication report.
 fn find(arguments: &Arguments) -> Result<(String, Received<RegionReport>), Failure> {
     let Arguments { endpoint: at, trust, .. } = arguments;
     // Request the status first. Its timeout is short, so the call fails quickly if the node hangs.
     let ask = |at| endpoint::status(at, trust).and_then(|_| regions(at, trust));
-    let report = ask(at).map_err(|it| silent(at, &it))?;
+    let report = ask(at).map_err(|it| endpoint::failure(at, &it))?;
     let Some(name) = arguments.name.as_deref().filter(|&it| report.region != it) else {
         return Ok((at.clone(), report));
     };
@@ -126,10 +119,10 @@ fn switch(
     arguments: &Arguments,
 ) -> Result<Received<RegionReport>, Failure> {
     let (trust, path) = (&arguments.trust, format!("{REGIONS}?action={action}"));
-    let status = endpoint::status(at, trust).map_err(|it| silent(at, &it))?;
-    let signer = arguments.key.signer_for(&status)?;
+    let status = endpoint::status(at, trust).map_err(|it| endpoint::failure(at, &it))?;
+    let signer = arguments.trust.key.signer_for(&status)?;
     let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
-    let (code, document) = answer.map_err(|it| silent(at, &it))?;
+    let (code, document) = answer.map_err(|it| endpoint::failure(at, &it))?;
     let reason = format!("{at}: {}", reason(&document).as_deref().unwrap_or("unknown"));
     match code {
         200 => Received::new(document),

@@ -111,7 +111,7 @@ pub(super) async fn route(
     connections: usize,
     ready: Box<dyn FnOnce() -> Result<StopRequest, Failure>>,
 ) -> Result<(), Failure> {
-    let api = bind("api_address", &config.api_address).await?;
+    let api = bind("api_address", config.api_socket()?).await?;
     let node = join::client(&config, &seeds)?;
     let shared = refusing_clients(&api, connect(&node, join::Wait::new(&config)))
         .await
@@ -138,6 +138,7 @@ fn next_start(arguments: &Arguments, running: &Config) -> ringleader_health::Loa
     let is_piped = super::serve::is_piped(arguments.config.as_deref());
     std::sync::Arc::new(move || {
         let config = if is_piped { running.clone() } else { configuration(&arguments)?.0 };
+        config.api_socket()?;
         config.api_tls.as_ref().map(ApiTls::load).transpose()?;
         super::config::check_certificates(&config).map(|()| config)
     })

@@ -1,7 +1,6 @@
 //! `ringleader safe-to-stop`: reports whether the cluster can currently do without a node.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::parsed;
 use ringleader_health::reply::SafeToStop;
 use ringleader_system::exit::Failure;
@@ -36,10 +35,6 @@ pub(crate) struct Arguments {
     /// Print the result as one JSON document.
     #[arg(long)]
     json: bool,
-    // This command needs no signature. It accepts the key flags so that a script can pass the same
-    // flags to every command.
-    #[command(flatten)]
-    _key: Key,
     #[command(flatten)]
     trust: Trust,
 }
@@ -50,8 +45,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let (path, started) = (format!("/ringleader/safe-to-stop{query}"), Instant::now());
     let (code, answer) = loop {
         let answer = endpoint::survey(at, &path, trust);
-        if matches!(answer, Ok((..500, _))) || started.elapsed().as_secs() >= arguments.timeout {
-            break answer.map_err(|error| Failure::NoAnswer(format!("{at}: {error}")))?;
+        let is_final = answer.as_ref().map_or_else(endpoint::is_denial, |it| it.0 < 500);
+        if is_final || started.elapsed().as_secs() >= arguments.timeout {
+            break answer.map_err(|error| endpoint::failure(at, &error))?;
         }
         thread::sleep(POLL_INTERVAL);
     };

@@ -9,7 +9,6 @@ use ringleader_backend as node;
 use ringleader_cluster::store::{Start, Store};
 use ringleader_cluster::{recovery, store};
 use ringleader_config::Flags;
-use ringleader_config::address::Address;
 use ringleader_config::{Config, tls};
 use ringleader_frontend as frontend;
 use ringleader_group_state::NodeState;
@@ -23,6 +22,7 @@ use ringleader_system::task::{spawn, spawn_until_stopped};
 use ringleader_system::{Listener, files, process};
 use std::convert::Infallible;
 use std::mem::ManuallyDrop;
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -180,8 +180,9 @@ pub(super) async fn serve(
     let original = Box::pin(copies::find_original(config)).await;
     // Bind the ports before writing anything, so that a second process with the same configuration
     // fails without touching the data.
-    let api = bind("api_address", &config.api_address).await?;
-    let peers = bind("peer_address", &config.peer_address).await?;
+    let sockets = (config.api_socket()?, config.peer_socket()?);
+    let api = bind("api_address", sockets.0).await?;
+    let peers = bind("peer_address", sockets.1).await?;
     original.map_or(Ok(()), Err)?;
     create_flight_directory(config)?;
     recovery::refuse_if_fenced(&config.data_dir)?;
@@ -281,8 +282,8 @@ pub(super) async fn serve(
     ended
 }
 
-pub(super) async fn bind(setting: &str, address: &Address) -> Result<Listener, Failure> {
-    Listener::bind(address.resolve(setting)?)
+pub(super) async fn bind(setting: &str, address: SocketAddr) -> Result<Listener, Failure> {
+    Listener::bind(address)
         .await
         .map_err(|error| Failure::Configuration(format!("{setting} {address}: {error}")))
 }

@@ -1,7 +1,6 @@
 //! `ringleader settings`: shows and changes the settings that belong to the cluster.
 
 use super::endpoint::{self, Trust};
-use super::key::Key;
 use super::received::{parsed, reason};
 use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -41,19 +40,17 @@ pub(crate) struct Arguments {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let Arguments { set, endpoint: at, trust, .. } = arguments;
-    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let silent = |error: io::Error| endpoint::failure(at, &error);
     let answer = if set.is_empty() {
         endpoint::exchange(at, (Method::GET, ROUTE), TIMEOUT, trust, None)
     } else {
         let signer =
-            arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?;
+            arguments.trust.key.signer_for(&endpoint::status(at, trust).map_err(silent)?.reply)?;
         let changes: Vec<_> =
             set.iter().map(|it| utf8_percent_encode(it, ESCAPED).to_string()).collect();
         let path = format!("{ROUTE}?{}", changes.join("&"));

@@ -32,7 +32,7 @@ type Answer<T> = io::Result<Received<T>>;
   ringleader status --endpoint https://db.example:8000 --authority authority.pem
   ringleader status --check
 
-Exit codes: 0 all answered, 1 with --check: the cluster is not healthy, 2 arguments, 3 a node did not answer.")]
+Exit codes: 0 all answered, 1 with --check: the cluster is not healthy, 2 arguments or key, 3 a node did not answer.")]
 pub(crate) struct Arguments {
     /// A node's API address; may be given several times.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
@@ -43,10 +43,6 @@ pub(crate) struct Arguments {
     /// Print one JSON document.
     #[arg(long)]
     json: bool,
-    // This command needs no signature. It accepts the key flags so that a script can pass the same
-    // flags to every command.
-    #[command(flatten)]
-    _key: super::key::Key,
     #[command(flatten)]
     trust: Trust,
 }
@@ -57,6 +53,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
         .iter()
         .map(|it| (it.as_str(), endpoint::status(it, &arguments.trust)))
         .collect();
+    for (at, answer) in &answers {
+        if let Some(error) = answer.as_ref().err().filter(|it| endpoint::is_denial(it)) {
+            return Err(endpoint::failure(at, error));
+        }
+    }
     let asked =
         answers.iter().find(|(_, answer)| answer.as_ref().is_ok_and(|it| it.node.is_some()));
     let asked = asked.filter(|_| !arguments.check);

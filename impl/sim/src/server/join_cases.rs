@@ -94,7 +94,8 @@ impl Site {
     fn start(&self, machine: &Rc<Machine>, host: u8, settings: &str) {
         let (world, machine, ip) = (Rc::clone(&self.world), Rc::clone(machine), ip(host));
         world.network.power_on(machine.number, ip);
-        let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"\n{settings}")];
+        let mut lines =
+            vec![format!("insecure = true\napi_address = \"{ip}:{API_PORT}\"\n{settings}")];
         let command = if machine.role == Role::Router {
             simulated::router(CONFIGURATION.into(), Box::pin(pending()))
         } else {
@@ -196,8 +197,11 @@ fn founders_and_a_router_find_each_other_after_swaps_and_moves() {
         let (founder, ip) = (&site.founders[0], ip(20));
         power_off(&site.founders[..1]).await;
         site.world.network.power_on(founder.number, ip);
-        let settings =
-            format!("{}api_address = \"{ip}:{API_PORT}\"\n{}", join_by_name(), node_settings(ip));
+        let settings = format!(
+            "{}insecure = true\napi_address = \"{ip}:{API_PORT}\"\n{}",
+            join_by_name(),
+            node_settings(ip)
+        );
         let repair = simulated::repair(CONFIGURATION.into(), Duration::from_secs(20));
         process::run((&site.world, founder), settings, repair).await.unwrap().unwrap();
     });

@@ -192,7 +192,7 @@ impl Supervisor {
         let (setup, machine) = (&self.world.setup, &self.machine);
         let (number, ip) = (machine.number, machine.address());
         let peer = |machine| format!("\"{}:{PEER_PORT}\"", host_name(machine));
-        let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"")];
+        let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"\ninsecure = true")];
         lines.push(format!("frontend_threads = {}", setup.frontend_threads));
         lines.extend((setup.users > 0).then(|| super::keys::SETTINGS.to_owned()));
         if machine.role == Role::Router {

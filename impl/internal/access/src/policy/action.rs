@@ -39,6 +39,7 @@ const ALL: &[(&str, Kind)] = &[
     ("DeleteTableReplica", Kind::Table),
     ("DescribeAccess", Kind::Own),
     ("DescribeBackup", Kind::Account),
+    ("DescribeCluster", Kind::Own),
     ("DescribeClusterBackups", Kind::Own),
     ("DescribeContinuousBackups", Kind::Table),
     ("DescribeContributorInsights", Kind::Table),

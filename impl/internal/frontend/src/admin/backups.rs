@@ -3,10 +3,9 @@
 //! location.
 
 use super::query::Query;
-use crate::connections::Activity;
 use crate::response::{HttpResponse, plain};
 use crate::state::Server;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use ringleader_backup::reply::{BackupStarted, JobState};
 use ringleader_backup::{DisasterRestore, Refusal};
 use ringleader_cluster::reply::{self, Refused};
@@ -14,8 +13,8 @@ use ringleader_item::TableName;
 use serde_json::{Value, json};
 use std::str::FromStr;
 
-#[derive(Clone, Copy)]
-pub(super) enum Route {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
     Report,
     Create,
     Restore,
@@ -24,17 +23,6 @@ pub(super) enum Route {
 }
 
 impl Route {
-    pub(super) fn of(method: &Method, path: &str) -> Option<Self> {
-        Some(match (method, path.strip_prefix("/ringleader/backups")?) {
-            (&Method::GET, "") => Self::Report,
-            (&Method::POST, "/create") => Self::Create,
-            (&Method::POST, "/restore") => Self::Restore,
-            (&Method::POST, "/kv/create") => Self::CreateKv,
-            (&Method::POST, "/kv/restore") => Self::RestoreKv,
-            _ => return None,
-        })
-    }
-
     /// Returns the names of the query parameters that the route reads.
     pub(super) fn parameters(self) -> &'static [&'static str] {
         match self {
@@ -72,20 +60,8 @@ fn document(json: &[u8]) -> Result<Value, Refusal> {
 }
 
 impl Server {
-    pub(super) async fn answer_backups(
-        &self,
-        route: Route,
-        query: &Query,
-        authorized: Result<(), String>,
-        activity: &Activity,
-    ) -> HttpResponse {
-        activity.set_busy(authorized.is_ok());
-        let answer = match authorized {
-            Ok(()) => self.run_backups(route, query).await,
-            Err(reason) => Err(Refusal(if self.settings.is_known() { 403 } else { 503 }, reason)),
-        };
-        activity.set_busy(false);
-        let (status, document) = match answer {
+    pub(super) async fn answer_backups(&self, route: Route, query: &Query) -> HttpResponse {
+        let (status, document) = match self.run_backups(route, query).await {
             Ok(document) => (200, document),
             Err(Refusal(status, reason)) => (status, reply::body(&Refused::new(reason))),
         };

@@ -11,10 +11,8 @@ use ringleader_item::TableName;
 pub(super) async fn answer(
     service: &Service,
     (method, query): (&Method, &Query),
-    authorized: Result<(), String>,
 ) -> (StatusCode, String) {
     let answering = async {
-        authorized.map_err(|it| (StatusCode::FORBIDDEN, it))?;
         let progress = if method == Method::GET {
             check::progress(service).await
         } else {

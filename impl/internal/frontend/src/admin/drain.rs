@@ -16,17 +16,10 @@ struct Accepted {
     outcome: Outcome,
 }
 
-pub(super) async fn answer(
-    registry: &Registry,
-    query: &Query,
-    authorized: Result<(), String>,
-) -> (StatusCode, String) {
+pub(super) async fn answer(registry: &Registry, query: &Query) -> (StatusCode, String) {
     let refused = |status, outcome, reason: String| {
         (status, reply::body(&Refused::with_outcome(outcome, reason)))
     };
-    if let Err(reason) = authorized {
-        return refused(StatusCode::FORBIDDEN, Outcome::Refused, reason);
-    }
     let Some((node, cancel)) = drain_in(query) else {
         let reason = "a query of node=ID, and maybe &cancel".to_owned();
         return refused(StatusCode::BAD_REQUEST, Outcome::NotUnderstood, reason);

@@ -13,21 +13,19 @@ use ringleader_protocols::host::NodeId;
 pub(super) async fn answer(
     registry: &Registry,
     (method, query): (&Method, &Query),
-    authorized: Result<(), String>,
 ) -> (StatusCode, String) {
     let refused = |status, reason: &str| {
         (status, reply::body(&Refused::with_outcome(Outcome::Refused, reason)))
     };
-    match (authorized, order_in(query)) {
-        (Err(reason), _) => refused(StatusCode::FORBIDDEN, &reason),
+    match order_in(query) {
         _ if method == Method::GET => {
             (StatusCode::OK, reply::body(&recovery::progress(registry.node()).await))
         }
-        (_, None) => refused(
+        None => refused(
             StatusCode::BAD_REQUEST,
             "the query takes lost=ID for each lost node, confirm and create_empty",
         ),
-        (_, Some((order, is_confirmed))) => match carry_out(registry, order, is_confirmed).await {
+        Some((order, is_confirmed)) => match carry_out(registry, order, is_confirmed).await {
             Ok(planned) => (StatusCode::OK, reply::body(&planned)),
             Err(reason) => refused(StatusCode::CONFLICT, &reason),
         },

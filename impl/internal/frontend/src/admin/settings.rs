@@ -5,15 +5,8 @@ use hyper::StatusCode;
 use ringleader_cluster::reply::{self, Refused};
 use ringleader_cluster::settings::{ChangeError, ClusterSettings};
 
-pub(super) async fn answer(
-    settings: &ClusterSettings,
-    query: &Query,
-    authorized: Result<(), String>,
-) -> (StatusCode, String) {
+pub(super) async fn answer(settings: &ClusterSettings, query: &Query) -> (StatusCode, String) {
     let failed = |status, reason: String| (status, reply::body(&Refused::new(reason)));
-    if let Err(reason) = authorized {
-        return failed(StatusCode::FORBIDDEN, reason);
-    }
     let change = |(name, value): (&str, Option<&str>)| {
         value.map_or_else(|| name.to_owned(), |it| format!("{name}={it}"))
     };

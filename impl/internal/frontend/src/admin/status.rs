@@ -18,14 +18,19 @@ pub(super) fn of(service: &Service, signatures: bool) -> String {
         supported_feature_level: Some(FeatureLevel::SUPPORTED),
         region: service.place.region.clone(),
         signatures,
-        // Prefer the node's own address, because the control plane's record may predate a move.
-        peer_address: service.node.address(service.node.id()).or_else(|| {
-            let own = service.registry.nodes().into_iter().find(|it| it.id == service.node.id());
-            own.map(|it| it.info.peer_address)
-        }),
+        peer_address: peer_address(service),
     });
     let document = StatusDocument { node, faults, groups: documents.collect(), ..first };
     serde_json::to_string(&document).expect("numbers and names are JSON")
+}
+
+/// Returns the address at which other nodes reach this node.
+pub(super) fn peer_address(service: &Service) -> Option<String> {
+    // Prefer the node's own address, because the control plane's record may predate a move.
+    service.node.address(service.node.id()).or_else(|| {
+        let own = service.registry.nodes().into_iter().find(|it| it.id == service.node.id());
+        own.map(|it| it.info.peer_address)
+    })
 }
 
 fn document_of(service: &Service, home: GroupId) -> StatusDocument {

@@ -25,10 +25,6 @@ static GUARANTEE: HeaderName = HeaderName::from_static("x-ringleader-guarantee")
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
-pub(super) fn is_route(path: &str) -> bool {
-    path == "/kv" || path.starts_with("/kv/")
-}
-
 fn too_large() -> Reply {
     let message = format!(
         "the value is too large: the limit is {} bytes; nothing was written",

@@ -15,16 +15,28 @@ pub(crate) struct Origins {
     listed: Vec<String>,
     /// The host of `api_address`.
     own_host: String,
+    /// The setting `insecure`, with which clients may know the node by any name.
+    has_any_name: bool,
 }
 
 impl Origins {
     pub(crate) fn of(config: &Config) -> Self {
-        Self { listed: config.allowed_origins.clone(), own_host: config.api_address.host() }
+        Self {
+            listed: config.allowed_origins.clone(),
+            own_host: config.api_address.host(),
+            has_any_name: config.insecure,
+        }
     }
 
     /// Returns whether a page with this `Origin` header may use the node without a signature.
     pub(super) fn allows(&self, origin: &str) -> bool {
         ringleader_config::web::allows_origin(&self.listed, origin)
+    }
+
+    /// Returns whether a request with this `Host` header may read from the node without a signature.
+    pub(super) fn allows_host(&self, host: &str) -> bool {
+        let is_listed = |scheme| self.allows(&format!("{scheme}://{host}"));
+        self.has_any_name || self.is_own_host(host) || ["http", "https"].into_iter().any(is_listed)
     }
 
     /// Returns whether the name in this `Host` header is one that no attacker can have pointed at
@@ -37,6 +49,8 @@ impl Origins {
         host.parse::<IpAddr>().is_ok()
             || !host.contains('.')
             || is_loopback(host)
+            // Public DNS has no such names. Containers know their machine as `host.docker.internal`.
+            || host.rsplit('.').next() == Some("internal")
             || host.eq_ignore_ascii_case(&self.own_host)
     }
 }
@@ -47,7 +61,7 @@ mod tests {
 
     fn origins(listed: &[&str]) -> Origins {
         let listed = listed.iter().map(|&it| it.to_owned()).collect();
-        Origins { listed, own_host: "db.example".to_owned() }
+        Origins { listed, own_host: "db.example".to_owned(), has_any_name: false }
     }
 
     #[test]
@@ -82,6 +96,7 @@ mod tests {
         for host in ["127.0.0.1:8000", "[::1]:8000", "localhost", "node-1:8000", "db.example:1"] {
             assert!(origins.is_own_host(host), "{host}");
         }
-        assert!(!origins.is_own_host("page.example:8000"));
+        assert!(!origins.allows_host("page.example:8000"));
+        assert!(self::origins(&["http://page.example:8000"]).allows_host("page.example:8000"));
     }
 }

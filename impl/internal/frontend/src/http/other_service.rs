@@ -10,6 +10,7 @@ use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use ringleader_api::header;
+use ringleader_auth::signature::claimed_region;
 use serde_json::{Value, json};
 
 const CODE: &str = "UnknownOperationException";
@@ -44,10 +45,11 @@ pub(super) fn is_about_key(Parts { headers, .. }: &Parts) -> bool {
 
 /// Answers a `DescribeKey` for AWS's default key, and returns `None` for any other key. Terraform
 /// needs this answer to read a replica, although no table uses that key. The request is not
-/// authenticated, so the response does not reveal the account.
-pub(super) fn default_key(body: &[u8], region: &str) -> Option<HttpResponse> {
+/// authenticated, so the response names only the region that the request has named, and no account.
+pub(super) fn default_key(request: &Parts, body: &[u8]) -> Option<HttpResponse> {
     const ALIAS: &str = "alias/aws/dynamodb";
     serde_json::from_slice::<Value>(body).ok().filter(|it| it["KeyId"] == ALIAS)?;
+    let region = claimed_region(request)?;
     let arn = format!("arn:aws:kms:{region}:000000000000:{ALIAS}");
     let key = json!({ "KeyId": ALIAS, "Arn": arn, "KeyManager": "AWS", "KeyState": "Enabled", "Enabled": true });
     Some(plain(

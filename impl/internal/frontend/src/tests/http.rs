@@ -7,7 +7,12 @@ use crate::http::coding::{Coding, deflate, inflate};
 const LIST: &str = "x-amz-target: DynamoDB_20120810.ListTables\r\n";
 
 /// Sends a request with the given request line, extra headers and body.
-async fn send(address: SocketAddr, line: &str, headers: &str, body: &[u8]) -> (String, Vec<u8>) {
+pub(super) async fn send(
+    address: SocketAddr,
+    line: &str,
+    headers: &str,
+    body: &[u8],
+) -> (String, Vec<u8>) {
     let host = if headers.contains("host: ") { "" } else { "host: test\r\n" };
     let head = format!(
         "{line} HTTP/1.1\r\n{host}connection: close\r\ncontent-length: {}\r\n{headers}\r\n",
@@ -16,7 +21,7 @@ async fn send(address: SocketAddr, line: &str, headers: &str, body: &[u8]) -> (S
     exchange_bytes(address, &[head.as_bytes(), body].concat()).await
 }
 
-fn status(head: &str) -> &str {
+pub(super) fn status(head: &str) -> &str {
     &head[9..12]
 }
 
@@ -158,7 +163,7 @@ fn the_head_of_a_request_has_a_limit() {
 }
 
 /// Returns the header lines that sign a request without a body.
-fn signature(secret: &str, method: hyper::Method, path: &str) -> String {
+pub(super) fn signature(secret: &str, method: hyper::Method, path: &str) -> String {
     let request = hyper::Request::builder().method(method).uri(path).header("host", "test");
     let (mut parts, ()) = request.body(()).unwrap().into_parts();
     let [access_key, secret_key, region] = ["A", secret, "local"].map(str::to_owned);
@@ -199,13 +204,5 @@ fn the_signature_is_checked_before_the_body_is_inflated_or_parsed() {
             }
         }
         assert!(status_and_body(address, "Creat", "{}").await.contains("#UnknownOperation"));
-        for path in ["/", "/readyz", "/metrics", "/ringleader/status"] {
-            assert_ne!(status(&get(address, path).await), "403", "{path} is for everybody");
-        }
-        for line in ["GET /ringleader/flight", "POST /ringleader/drain?node=0"] {
-            for signature in ["", &forged] {
-                assert_eq!(status(&send(address, line, signature, b"").await.0), "403", "{line}");
-            }
-        }
     });
 }

@@ -3,7 +3,6 @@
 use super::job::{Job, failed};
 use super::output::{Output, shown};
 use crate::cli::endpoint::{self, Trust};
-use crate::cli::key::Key;
 use crate::cli::received::{parsed, reason};
 use crate::cli::simulated::console;
 use crate::cli::status;
@@ -34,14 +33,12 @@ pub(super) struct Address {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
     endpoint: String,
     #[command(flatten)]
-    key: Key,
-    #[command(flatten)]
     trust: Trust,
 }
 
 impl Address {
     fn silent(&self, error: &io::Error) -> Failure {
-        Failure::NoAnswer(format!("{}: {error}", self.endpoint))
+        endpoint::failure(&self.endpoint, error)
     }
 
     pub(super) fn connect<'a>(&'a self, output: &'a Output) -> Result<Cluster<'a>, Failure> {
@@ -52,7 +49,7 @@ impl Address {
         let status =
             endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
         let id = status.node.as_ref().and_then(|it| it.cluster.clone());
-        let signer = self.key.signer_for(&status)?;
+        let signer = self.trust.key.signer_for(&status)?;
         Ok(Cluster { id, address: self, signer, has_regions: OnceCell::new(), output })
     }
 }

@@ -93,7 +93,8 @@ impl Cluster {
         self.locks.clear();
         self.lock(&self.data.clone())?;
         let sites = regions::sites(&self.data, arguments, nodes)?;
-        let mut clusters = Vec::new();
+        let (mut clusters, mut trust) = (Vec::new(), Trust::default());
+        trust.key.credentials.clone_from(&arguments.credentials);
         for site in &sites {
             if site.region.is_some() {
                 self.lock(&site.data)?;
@@ -127,7 +128,7 @@ impl Cluster {
         }
         for ((site, configs, is_known), mut started) in clusters.iter().zip(started) {
             if !is_known && nodes > 1 {
-                await_copies(site, arguments.groups).await?;
+                await_copies(site, arguments.groups, &trust).await?;
                 for number in first..nodes {
                     started.push(start(site, configs, number, (arguments, false)).await?);
                 }
@@ -141,11 +142,11 @@ impl Cluster {
             }
         }
         if clusters.iter().any(|it| it.2) {
-            self.first = await_replay(&self.nodes).await;
+            self.first = await_replay(&self.nodes, &trust).await;
         }
         for (site, _, is_known) in clusters {
             if nodes > NODES || site.region.is_some() {
-                await_reports(reachable(site.api[0]), nodes).await;
+                await_reports(reachable(site.api[0]), nodes, &trust).await;
             }
             if !is_known {
                 remember_cluster(&site.data, nodes)?;
@@ -231,11 +232,11 @@ async fn start(
 }
 
 /// Waits until the home groups and the control group of a new cluster have all their replicas.
-async fn await_copies(site: &Site, home_groups: u32) -> Result<(), Failure> {
+async fn await_copies(site: &Site, home_groups: u32, trust: &Trust) -> Result<(), Failure> {
     let are_complete = async {
         loop {
-            let address = reachable(site.api[0]).to_string();
-            let ask = move || endpoint::health(&address, &Trust::default());
+            let (address, trust) = (reachable(site.api[0]).to_string(), trust.clone());
+            let ask = move || endpoint::health(&address, &trust);
             if let Ok(health) = blocking(Work::Read, ask).await
                 && health.groups.total > home_groups as usize
                 && health.groups.short_of_copies == 0
@@ -258,11 +259,13 @@ async fn await_copies(site: &Site, home_groups: u32) -> Result<(), Failure> {
 ///
 /// Returns the position of the first node that is running. That need not be the first node, because
 /// a node that a recovery has declared lost exits at once.
-async fn await_replay(nodes: &[Node]) -> usize {
+async fn await_replay(nodes: &[Node], trust: &Trust) -> usize {
     let mut first = None;
     let all_replay = async {
         for (at, node) in nodes.iter().enumerate() {
-            while let Ok(status) = endpoint::plain_status(&node.endpoint.to_string()).await {
+            let (address, trust) = (node.endpoint.to_string(), trust.clone());
+            let ask = move || endpoint::status(&address, &trust);
+            while let Ok(status) = blocking(Work::Read, ask.clone()).await {
                 // A node that has joined holds no home group, so it has nothing to replay.
                 if matches!(status.role, None | Some(ReplicaRole::None))
                     || (status.leader.is_some() && status.applied == status.last)
@@ -280,10 +283,11 @@ async fn await_replay(nodes: &[Node]) -> usize {
 
 /// Waits, for a limited time, until every node has reported to the control plane, so that the first
 /// partitions can be placed on all nodes.
-async fn await_reports(address: SocketAddr, nodes: u8) {
+async fn await_reports(address: SocketAddr, nodes: u8, trust: &Trust) {
     let all_report = async {
         loop {
-            let ask = move || endpoint::cluster(&address.to_string(), &Trust::default());
+            let trust = trust.clone();
+            let ask = move || endpoint::cluster(&address.to_string(), &trust);
             if let Ok(cluster) = blocking(Work::Read, ask).await
                 && cluster.nodes().len() >= nodes.into()
             {

@@ -149,6 +149,7 @@ pub(super) fn configurations(
             credentials: credentials.clone(),
             access_secret_file: access_secret_file.clone(),
             peer_secret_file: peer_secret_file.clone(),
+            insecure: arguments.insecure,
             allowed_origins: arguments.allowed_origins.clone(),
             error_wording: arguments.error_wording,
             index_lag_ms: arguments.index_lag_ms,
@@ -166,6 +167,12 @@ pub(super) fn configurations(
         }
         if arguments.stands_in && nodes == 1 {
             (config.election_timeout_ms, config.heartbeat_interval_ms) = ALONE_MS;
+        }
+        if config.api_socket().is_err() {
+            return Err(Failure::Configuration(format!(
+                "--host {}: whoever reaches it could read and change all data; add --credentials, or accept that with --insecure",
+                arguments.host
+            )));
         }
         arguments.regions.connect(&mut config, site, all)?;
         config.check().map_err(Failure::Configuration)?;

@@ -17,9 +17,11 @@ use ringleader_system::exit::Failure;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::error::Error;
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
@@ -49,13 +51,17 @@ struct Client {
 /// Accepts and serves up to `connections` connections at a time. When another client connects, the
 /// oldest connection is closed as soon as it is idle.
 pub(super) async fn serve(
-    listener: TcpListener,
+    listeners: &[TcpListener],
     connections: usize,
     databases: &Rc<Databases>,
 ) -> Result<(), Failure> {
     let (slots, crowded) = (Arc::new(Semaphore::new(connections)), Rc::new(Notify::new()));
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let accepting = poll_fn(|context| {
+            let mut polled = listeners.iter().map(|it| it.poll_accept(context));
+            polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        });
+        let Ok((stream, _)) = accepting.await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
@@ -112,6 +118,11 @@ impl Client {
                 .body(Either::Right(Full::from(body)))
                 .expect("the status and the header are valid")
         };
+        // Refuse a foreign page here, so that it cannot even create a database.
+        if origin.is_none() && request.headers().contains_key(ORIGIN) {
+            let message = "Web pages of this origin may not use this database: add it to -cors";
+            return Ok(own(403, ApiError::new(ErrorKind::AccessDenied, message).encode()));
+        }
         let text = |name: &str| request.headers().get(name).and_then(|it| it.to_str().ok());
         // Answer `DescribeEndpoints` here. The node would return its own port, which is internal to
         // this process.
