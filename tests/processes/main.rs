@@ -2,6 +2,7 @@
 //! directories.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod admission;
 mod allocation;
 mod audit;

@@ -106,7 +106,7 @@ impl Caller {
         if is_user && (reads_again || directory.confirmation.peek(now).is_none()) {
             directory.confirmation.read_since(since, |()| true).await?;
         }
-        let (snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
+        let (mut snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
         self.from.user(&snapshot)?;
         // A replica that has just started may lack a policy. A change to a table needs a leader
         // anyway, so reading the policy from the leader does not reduce availability for the root.
@@ -121,6 +121,13 @@ impl Caller {
                 known.insert(name, facts);
             }
             let facts = table.and_then(|it| known[it].as_ref());
+            let is_left =
+                matches!(need.resource, Resource::Table(_, Part::Stream(_) | Part::Job(_)));
+            if is_user && is_left && facts.is_none() {
+                // The table may have been deleted a moment ago. Its denials were stored before that.
+                directory.confirmation.read_since(Instant::now(), |()| true).await?;
+                snapshot = directory.snapshot();
+            }
             self.decide(&snapshot, need, facts)?;
             if is_user
                 && facts.is_none()

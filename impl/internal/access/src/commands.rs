@@ -14,6 +14,7 @@ use ringleader_item::TableName;
 use ringleader_system::Random;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// This limit and the following ones are those of IAM, except that IAM allows only two keys per
@@ -30,7 +31,7 @@ pub enum Command {
     List,
     /// Create a user, initially without any permissions.
     CreateUser { user: String },
-    /// Delete a user and its keys.
+    /// Delete a user and its keys, and withdraw what resource policies grant that user.
     DeleteUser { user: String },
     /// Set a tag of a user, which policies read as `aws:PrincipalTag/KEY`. Without a value, remove it.
     Tag { user: String, tag: String, value: Option<String> },
@@ -62,6 +63,8 @@ pub enum Command {
         #[serde(default)]
         off: bool,
     },
+    /// Drop the denials that a deleted table has left on its streams, backups and exports.
+    ForgetTable { table: String },
     /// Say whether a request would be allowed, and by which statements.
     Explain(Inquiry),
 }
@@ -83,6 +86,7 @@ impl Command {
             Self::DeletePolicy { .. } => "DeletePolicy",
             Self::Attach { .. } => "AttachUserPolicy",
             Self::Detach { .. } => "DetachUserPolicy",
+            Self::ForgetTable { .. } => "ForgetTable",
             Self::Audit { off: false, .. } => "StartLogging",
             Self::Audit { off: true, .. } => "StopLogging",
         };
@@ -107,7 +111,7 @@ fn missing(what: &str, name: &str) -> String {
 }
 
 impl Shard {
-    fn listing(&self) -> Listing {
+    fn listing(&self, deleted_tables: BTreeSet<String>) -> Listing {
         let users = self.users.iter().map(|(key, user)| {
             let User { name, id, tags, policies, keys } = User::clone(user);
             (key.clone(), ListedUser { name, id, tags, policies, keys })
@@ -116,6 +120,7 @@ impl Shard {
             users: users.collect(),
             policies: self.policies.clone(),
             audited: self.audited.clone(),
+            deleted_tables,
         }
     }
 
@@ -199,8 +204,11 @@ impl Shard {
                     (1..=255).contains(&table.len()) && table.bytes().all(TableName::allows);
                 require(name == "*" || is_table, || format!("{name:?} is not the name of a table"))
             }
-            Command::List | Command::GetPolicy { .. } | Command::Explain(_) => {
-                unreachable!("it changes nothing")
+            Command::List
+            | Command::GetPolicy { .. }
+            | Command::Explain(_)
+            | Command::ForgetTable { .. } => {
+                unreachable!("it changes no user and no policy")
             }
         }
     }
@@ -232,10 +240,15 @@ impl Caller {
     pub async fn run(&self, command: &Command, issuer: Option<&Issuer>) -> Result<Reply, ApiError> {
         let directory = &self.access.directory;
         let snapshot = directory.latest().await?;
-        let Snapshot { all, by_key, .. } = &*snapshot;
+        let Snapshot { all, by_key, deleted, .. } = &*snapshot;
         let (mut id, mut answer) = (String::new(), Reply::Done {});
         let name = match command {
-            Command::List => return Ok(Reply::Listing(all.listing())),
+            Command::List => {
+                return Ok(Reply::Listing(all.listing(deleted.keys().cloned().collect())));
+            }
+            Command::ForgetTable { table } => {
+                return self.access.forget_table(table).await.map(|()| answer);
+            }
             Command::Explain(inquiry) => {
                 return self.explain(&snapshot, inquiry).await.map(Reply::Explanation);
             }
@@ -266,8 +279,16 @@ impl Caller {
                 self.note_parameter("accessKeyId", &**key);
                 &user.name
             }
-            Command::DeleteUser { user }
-            | Command::Tag { user, .. }
+            Command::DeleteUser { user } => {
+                // Revoke the keys first, because the policies of some table may be out of reach.
+                directory.update(user, &|shard| shard.user(user).map(|it| it.keys.clear())).await?;
+                self.access.withdraw_grants(user).await.map_err(|error| {
+                    let message = format!("the keys of {user} are revoked, but a resource policy may still name the user; run the command again: {}", error.message());
+                    ApiError::new(error.kind(), message)
+                })?;
+                user
+            }
+            Command::Tag { user, .. }
             | Command::Attach { user, .. }
             | Command::Detach { user, .. } => user,
             Command::PutPolicy { policy, document } => {

@@ -2,6 +2,7 @@
 //! their condition keys.
 
 use super::Site;
+use super::deleted_tables::{DeletedTable, owner};
 use super::directory::{Snapshot, User};
 use super::need::{Need, Part, Resource};
 use super::requester::Requester;
@@ -72,8 +73,8 @@ pub(super) struct Scanned<'a> {
 pub(super) enum Source<'a> {
     User(&'a str),
     Resource,
-    /// The policy belongs to the table of a stream or a backup. Such a policy can deny a need, but
-    /// cannot allow it.
+    /// The policy belongs to the table of a stream or a backup, or a deleted table has left it. Such
+    /// a policy can deny a need, but cannot allow it.
     Parent,
 }
 
@@ -95,7 +96,31 @@ impl<'a> Case<'a> {
             Resource::All | Resource::Path(_) | Resource::Bucket(_) => [None; 2],
         };
         let of_user = self.user.into_iter().flat_map(|it| self.snapshot.policies_of(it));
-        of_user.map(|(name, it)| (Source::User(name), it)).chain(of_resource.into_iter().flatten())
+        let left = self.deleted_table().into_iter().flat_map(|(table, name, label)| {
+            let labels = [Security::TABLE].into_iter().chain(label);
+            labels.filter_map(move |it| Some((Source::Parent, table.policy(name, it)?)))
+        });
+        let of_user = of_user.map(|(name, it)| (Source::User(name), it));
+        of_user.chain(of_resource.into_iter().flatten()).chain(left)
+    }
+
+    /// Returns the deleted table that has left the stream or the job that a user asks for. Also
+    /// returns the table's name, and the label of the stream.
+    fn deleted_table(&self) -> Option<(&'a DeletedTable, &'a str, Option<u64>)> {
+        let Resource::Table(name, part) = &self.need.resource else { return None };
+        let (begun_ms, label) = match part {
+            Part::Itself | Part::Index(_) => return None,
+            Part::Stream(label) => (*label, Some(*label)),
+            // The id of a job begins with its time.
+            Part::Job(rest) => {
+                (rest.split(['/', '-']).nth(1).and_then(|it| it.parse().ok()).unwrap_or(0), None)
+            }
+        };
+        let deleted = self.user.and(self.snapshot.deleted.get(name.as_str()))?;
+        let present = self.facts.map(|it| it.details.description());
+        let present = present.map(|it| (it.id.to_string(), it.created_unix_ms));
+        let table = owner(deleted, present.as_ref().map(|it| (&*it.0, it.1)), begun_ms)?;
+        Some((table, name.as_str(), label))
     }
 
     pub(super) fn arn(&self) -> Cow<'a, str> {
@@ -174,21 +199,28 @@ impl<'a> Case<'a> {
     }
 
     /// Returns the value of a resource's tag. A backup or an old stream may belong to an earlier
-    /// table of the same name, so the current table's tags can deny access to it but cannot allow
-    /// access.
+    /// table of the same name, so a table's tags can deny access to it but cannot allow access.
     fn resource_tag(&self, name: &str, effect: Effect) -> Values<'_> {
-        let (Some(Facts { details, .. }), Resource::Table(_, part)) =
-            (self.facts, &self.need.resource)
-        else {
-            return Values::ABSENT;
-        };
-        let belongs = match part {
-            Part::Itself | Part::Index(_) => true,
-            Part::Stream(label) => details.options.stream.is_some_and(|it| it.label == *label),
-            Part::Job(_) => false,
+        let Resource::Table(_, part) = &self.need.resource else { return Values::ABSENT };
+        let (tags, belongs) = match (self.deleted_table(), self.facts) {
+            (Some((table, ..)), _) => (&table.tags, false),
+            (None, Some(Facts { details, .. })) => {
+                let belongs = match part {
+                    Part::Itself | Part::Index(_) => true,
+                    Part::Stream(label) => {
+                        details.options.stream.is_some_and(|it| it.label == *label)
+                    }
+                    Part::Job(_) => false,
+                };
+                (&details.description().definition.tags, belongs)
+            }
+            (None, None) => return Values::ABSENT,
         };
         if belongs || effect == Effect::Deny {
-            tag(&details.description().definition.tags, name, self.request.budget)
+            tag(tags, name, self.request.budget)
+        } else if tags.keys().any(|it| it.to_lowercase() == name) {
+            // Unlike an absent value, this one does not pass a negated test either.
+            Values::Unbounded
         } else {
             Values::ABSENT
         }

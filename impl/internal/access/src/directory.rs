@@ -1,15 +1,17 @@
-//! The users, their keys and policies, and the tables that are audited.
+//! The users, their keys and policies, the tables that are audited, and the denials of deleted tables.
 //!
 //! This data is stored as JSON in a fixed number of control-plane values, the *shards*, which
 //! bounds its size. The hash of a name selects its shard. A change replaces one shard by
 //! compare-and-swap.
 
 use super::cached::Cached;
+use super::deleted_tables::DeletedTables;
 use super::{invalid, unavailable};
 use crate::policy::{Owner, Policy};
 use ring::digest::{SHA256, digest};
 use ringleader_api::ApiError;
 use ringleader_cluster::control::{PutError, Registry};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +19,7 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+/// The number of shards for users and policies. As many more follow them, for deleted tables.
 const SHARDS: usize = 8;
 
 /// The age at which the directory is assumed to have missed an update. Routers poll least often,
@@ -50,9 +53,10 @@ pub(super) struct User {
 /// The merged contents of all shards at one moment.
 #[derive(Default)]
 pub(super) struct Snapshot {
-    versions: [u64; SHARDS],
+    versions: [u64; 2 * SHARDS],
     pub(super) all: Shard,
     pub(super) by_key: BTreeMap<String, Arc<User>>,
+    pub(super) deleted: DeletedTables,
     /// The attached policies, by name. Each is parsed when it is first used.
     parsed: BTreeMap<String, OnceLock<Policy>>,
 }
@@ -67,6 +71,11 @@ impl Snapshot {
             ..Shard::default()
         };
         Self { all, parsed, ..Self::default() }
+    }
+
+    /// Returns whether the policy of some user depends on the tags of tables.
+    pub(super) fn tests_tags(&self) -> bool {
+        self.all.policies.values().any(|it| it.to_lowercase().contains("resourcetag"))
     }
 
     /// Returns the names and parsed policies of a user of this snapshot. A policy that is missing
@@ -94,6 +103,10 @@ fn key(shard: usize) -> String {
     format!("access/{shard}")
 }
 
+fn shard_of(name: &str) -> usize {
+    usize::from(digest(&SHA256, name.as_bytes()).as_ref()[0]) % SHARDS
+}
+
 pub(super) struct Directory {
     registry: Registry,
     /// Tracks when the registry was last known to be up to date.
@@ -110,7 +123,7 @@ impl Directory {
         let mut first = Snapshot::default();
         // A router or a new node audits every table until it has learned which tables are audited.
         if registry.node().is_client() || registry.node().id().configured().is_none() {
-            (first.versions, first.all.audited) = ([u64::MAX; SHARDS], ["*".to_owned()].into());
+            (first.versions, first.all.audited) = ([u64::MAX; 2 * SHARDS], ["*".to_owned()].into());
         }
         Self {
             registry: registry.clone(),
@@ -120,7 +133,7 @@ impl Directory {
         }
     }
 
-    fn shard(&self, number: usize) -> Result<(u64, Shard), ApiError> {
+    fn shard<T: Default + DeserializeOwned>(&self, number: usize) -> Result<(u64, T), ApiError> {
         let Some((version, bytes)) = self.registry.value(&key(number)) else {
             return Ok(Default::default());
         };
@@ -148,11 +161,12 @@ impl Directory {
         Arc::clone(&self.snapshot.borrow())
     }
 
-    fn load(&self, versions: [u64; SHARDS]) -> Snapshot {
-        let mut all = Shard::default();
-        for (_, shard) in (0..SHARDS)
-            .flat_map(|it| self.shard(it).inspect_err(|error| tracing::error!("{error}")))
-        {
+    fn load(&self, versions: [u64; 2 * SHARDS]) -> Snapshot {
+        let report = |error: &ApiError| tracing::error!("{error}");
+        let deleted =
+            (SHARDS..2 * SHARDS).flat_map(|it| self.shard::<DeletedTables>(it).inspect_err(report));
+        let (mut all, deleted) = (Shard::default(), deleted.flat_map(|it| it.1).collect());
+        for (_, shard) in (0..SHARDS).flat_map(|it| self.shard::<Shard>(it).inspect_err(report)) {
             all.users.extend(shard.users);
             all.policies.extend(shard.policies);
             all.audited.extend(shard.audited);
@@ -166,7 +180,7 @@ impl Directory {
             .values()
             .flat_map(|user| &user.policies)
             .map(|it| (it.clone(), OnceLock::new()));
-        Snapshot { versions, by_key: by_key.collect(), parsed: parsed.collect(), all }
+        Snapshot { versions, by_key: by_key.collect(), parsed: parsed.collect(), all, deleted }
     }
 
     /// Returns a snapshot that includes every change that was complete when the call began.
@@ -181,7 +195,32 @@ impl Directory {
         name: &str,
         change: &dyn Fn(&mut Shard) -> Result<(), String>,
     ) -> Result<(), ApiError> {
-        let number = usize::from(digest(&SHA256, name.as_bytes()).as_ref()[0]) % SHARDS;
+        let too_large = "users and policies have reached their size limit; delete some";
+        self.update_shard(shard_of(name), change, too_large).await
+    }
+
+    /// Like [`Self::update`], for the deleted tables that share a shard with `name`.
+    pub(super) async fn update_deleted(
+        &self,
+        name: &str,
+        change: &dyn Fn(&mut DeletedTables) -> Result<(), String>,
+    ) -> Result<(), ApiError> {
+        let too_large = "the denials that protect the backups of deleted tables have reached their size \
+                         limit; drop some with `ringleader access forget-table`";
+        self.update_shard(SHARDS + shard_of(name), change, too_large).await
+    }
+
+    /// Returns the deleted tables that share a shard with `name`.
+    pub(super) fn deleted_beside(&self, name: &str) -> DeletedTables {
+        self.shard(SHARDS + shard_of(name)).unwrap_or_default().1
+    }
+
+    async fn update_shard<T: Default + Serialize + DeserializeOwned>(
+        &self,
+        number: usize,
+        change: &dyn Fn(&mut T) -> Result<(), String>,
+        too_large: &str,
+    ) -> Result<(), ApiError> {
         for _ in 0..ATTEMPTS_MAX {
             let (version, mut shard) = self.shard(number)?;
             change(&mut shard).map_err(invalid)?;
@@ -189,11 +228,7 @@ impl Directory {
             match self.registry.put(&key(number), version, Some(bytes)).await {
                 Ok(_) => return Ok(()),
                 Err(PutError::Conflict) => {}
-                Err(PutError::TooLarge) => {
-                    return Err(invalid(
-                        "users and policies have reached their size limit; delete some",
-                    ));
-                }
+                Err(PutError::TooLarge) => return Err(invalid(too_large)),
                 Err(error @ PutError::Unavailable) => {
                     return Err(unavailable(format!("{error}; the change may have been made")));
                 }

@@ -16,6 +16,7 @@
 //! | `record`, `changes` | a request's audit record, and how the record describes a change to a table |
 //! | `regional` | checking and auditing requests from other regions |
 //! | `directory`, `tables` | the users and their policies; the policies and tags of tables |
+//! | `deleted_users`, `deleted_tables` | what becomes of a policy when its user or its table is deleted |
 //! | `cached` | how long cached users and policies may be used |
 //! | `commands`, `explain` | the commands of `ringleader access` |
 //! | `resource_policy` | AWS's operations on the policies of tables and streams |
@@ -37,6 +38,8 @@ mod caller;
 mod changes;
 mod commands;
 mod decision;
+mod deleted_tables;
+mod deleted_users;
 mod directory;
 mod explain;
 mod named;

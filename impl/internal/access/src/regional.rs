@@ -180,6 +180,9 @@ impl Access {
             self.denials.update(|it| it + 1);
             self.log.admits_denial(&author).then_some(RecordKind::Denial)
         };
+        if result.is_ok() && petition.is_final && matches!(petition.purpose, Purpose::Delete(_)) {
+            self.keep_denials(&petition.table).await?;
+        }
         let Some(kind) = kind else { return result };
         let account = &self.site.place.account;
         let mut identity = json!({

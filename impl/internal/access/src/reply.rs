@@ -26,6 +26,9 @@ pub struct Listing {
     /// The text of each policy, by name.
     pub policies: BTreeMap<String, String>,
     pub audited: BTreeSet<String>,
+    /// The names of the deleted tables whose denials are kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub deleted_tables: BTreeSet<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

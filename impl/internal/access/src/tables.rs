@@ -28,6 +28,12 @@ pub struct Facts {
     pub(super) policies: Arc<BTreeMap<u64, Policy>>,
 }
 
+/// Parses the stored policy of a table, or of its stream with this label.
+pub(super) fn parsed(table: &str, label: u64, text: &str) -> Policy {
+    let owner = if label == Security::TABLE { Owner::Table } else { Owner::Stream };
+    Policy::parse(text, owner(table)).unwrap_or_else(Policy::denying_all)
+}
+
 impl Facts {
     /// Builds the facts about a table. Reuses the parsed policies of `earlier` if they have not
     /// changed.
@@ -38,8 +44,7 @@ impl Facts {
     ) -> Self {
         let (name, security) = (&details.description().definition.name, &details.options.security);
         let parse = |(&label, (_, text)): (&u64, &(u64, String))| {
-            let owner = if label == Security::TABLE { Owner::Table } else { Owner::Stream };
-            (label, Policy::parse(text, owner(name.as_str())).unwrap_or_else(Policy::denying_all))
+            (label, parsed(name.as_str(), label, text))
         };
         let policies = match earlier.filter(|it| it.details.options.security == *security) {
             Some(earlier) => Arc::clone(&earlier.policies),

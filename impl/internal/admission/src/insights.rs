@@ -141,7 +141,7 @@ async fn list(admission: &Admission, request: &InsightsRequest) -> Result<Value,
     }
     let names = match &request.table {
         Some(name) => vec![name.clone()],
-        None => admission.table_names().await?,
+        None => admission.service.table_names().await?,
     };
     let mut all = Vec::new();
     for name in names {

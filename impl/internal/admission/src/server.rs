@@ -233,7 +233,8 @@ impl Admission {
             sleep(RELOAD_INTERVAL).await;
             let mut due = BTreeSet::new();
             if listed.is_none_or(|at| at.elapsed() > LIST_INTERVAL)
-                && let Ok(Ok(names)) = paced_timeout(RELOAD_TIMEOUT, self.table_names()).await
+                && let Ok(Ok(names)) =
+                    paced_timeout(RELOAD_TIMEOUT, self.service.table_names()).await
             {
                 listed = Some(Instant::now());
                 due.extend(names.into_iter().chain(self.tables.borrow().keys().cloned()));

@@ -5,13 +5,10 @@ use super::catalog::Partition;
 use ringleader_api::{ApiAnswer, ApiError, Request};
 use ringleader_cluster::router::Consistency;
 use ringleader_item::{
-    IndexName, ListTables, TableChange, TableDefinition, TableDetails, TableName, TableOptions,
+    IndexName, TableChange, TableDefinition, TableDetails, TableName, TableOptions,
 };
 use ringleader_table::global::{self, Replica, Step};
 use ringleader_table::request::Operation;
-
-/// The maximum number of names on a page of `ListTables`.
-const PAGE_LENGTH: u8 = 100;
 
 impl Admission {
     /// Creates a table, after checking it against the quotas.
@@ -92,17 +89,5 @@ impl Admission {
         ranges
             .map(|(range, group)| Partition { range, group, nodes: router.hints(group) })
             .collect()
-    }
-
-    pub(super) async fn table_names(&self) -> Result<Vec<TableName>, ApiError> {
-        let (mut all, mut start) = (Vec::new(), None);
-        while let ApiAnswer::ListTables { names, last } =
-            self.service.list_tables(ListTables { start, limit: PAGE_LENGTH }).await?
-        {
-            all.extend(names);
-            let Some(last) = last else { break };
-            start = Some(last);
-        }
-        Ok(all)
     }
 }

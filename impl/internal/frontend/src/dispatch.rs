@@ -87,6 +87,7 @@ impl Server {
                 }
             }
             Call::Request(Request::DeleteTable(name)) => {
+                Box::pin(self.keep_denials(&name)).await?;
                 let answer = match admission {
                     Some(admission) => admission.delete_table(&name).await,
                     None => service.delete_table(&name).await,

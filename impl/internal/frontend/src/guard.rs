@@ -79,6 +79,33 @@ impl Server {
         answer
     }
 
+    /// Keeps the denials of a table that is about to be deleted. If there is no room for them, drops
+    /// those of tables that have left nothing to protect.
+    pub(super) async fn keep_denials(&self, name: &TableName) -> Result<(), ApiError> {
+        let mut kept = self.access.keep_denials(name).await;
+        let is_full = |kept: &Result<(), ApiError>| {
+            kept.as_ref().is_err_and(|it| it.kind() == ErrorKind::Validation)
+        };
+        let candidates =
+            if is_full(&kept) { self.access.long_deleted_beside(name) } else { Vec::new() };
+        for old in candidates {
+            let body = serde_json::json!({ "TableName": old, "BackupType": "ALL", "Limit": 1 });
+            let has_backups =
+                match self.backups.answer("ListBackups", body.to_string().as_bytes()).await {
+                    Ok(list) => String::from_utf8_lossy(&list).contains("\"BackupArn\""),
+                    Err(_) => true,
+                };
+            if !has_backups {
+                self.access.forget_table(&old).await?;
+                kept = self.access.keep_denials(name).await;
+            }
+            if !is_full(&kept) {
+                break;
+            }
+        }
+        kept
+    }
+
     #[expect(clippy::wildcard_enum_match_arm, reason = "few calls have such settings")]
     async fn check_security(
         &self,

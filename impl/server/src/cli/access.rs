@@ -107,7 +107,7 @@ fn show(command: &Command, answer: &Value) -> Result<(), Failure> {
         }
         Command::GetPolicy { .. } => print(parsed::<PolicyText>(answer)?.document.trim_end()),
         Command::List => {
-            let Listing { users, policies, audited } = parsed(answer)?;
+            let Listing { users, policies, audited, deleted_tables } = parsed(answer)?;
             for (name, user) in users {
                 print(&format!(
                     "user {name}: policies {}, keys {}, tags {}",
@@ -121,6 +121,9 @@ fn show(command: &Command, answer: &Value) -> Result<(), Failure> {
             }
             for table in audited {
                 print(&format!("audited {}", text(&table)));
+            }
+            for table in deleted_tables {
+                print(&format!("deleted table {}", text(&table)));
             }
         }
         Command::Explain(_) => {

@@ -29,6 +29,9 @@ const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 /// How long a request waits for the home group if a partition could answer instead.
 const HOME_GROUP_MAX: Duration = Duration::from_secs(1);
 
+/// The most names that `ListTables` returns at once.
+const PAGE_LENGTH: u8 = 100;
+
 /// Turns random bits into a version 4 UUID.
 fn table_id(random: u128) -> TableId {
     TableId(random & !(0xF << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62)
@@ -171,6 +174,19 @@ impl Service {
             names.join(", ")
         );
         ApiError::new(ErrorKind::Validation, message)
+    }
+
+    /// Returns the names of all tables.
+    pub async fn table_names(&self) -> Result<Vec<TableName>, ApiError> {
+        let (mut all, mut start) = (Vec::new(), None);
+        while let ApiAnswer::ListTables { names, last } =
+            self.list_tables(ListTables { start, limit: PAGE_LENGTH }).await?
+        {
+            all.extend(names);
+            let Some(last) = last else { break };
+            start = Some(last);
+        }
+        Ok(all)
     }
 
     pub async fn delete_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
