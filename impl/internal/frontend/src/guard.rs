@@ -93,7 +93,7 @@ impl Server {
             let has_backups =
                 match self.backups.answer("ListBackups", body.to_string().as_bytes()).await {
                     Ok(list) => String::from_utf8_lossy(&list).contains("\"BackupArn\""),
-                    Err(_) => true,
+                    Err(error) => error.status() >= 500,
                 };
             if !has_backups {
                 self.access.forget_table(&old).await?;

@@ -19,7 +19,7 @@ use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::ring::{default_provider, sign::any_eddsa_type};
+use tokio_rustls::rustls::crypto::ring::sign::any_eddsa_type;
 use tokio_rustls::rustls::crypto::{self, CryptoProvider, GetRandomFailed, SecureRandom};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::AlwaysResolvesServerRawPublicKeys;
@@ -33,8 +33,10 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 /// A value that only the two ends of one TLS connection know.
 pub(super) type Binding = [u8; 32];
 
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(CryptoProvider { secure_random: &NodeRandom, ..default_provider() }));
+#[allow(deprecated, reason = "the provider that replaces ring needs minutes and cmake to build")]
+static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    Arc::new(CryptoProvider { secure_random: &NodeRandom, ..crypto::ring::default_provider() })
+});
 
 static CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))

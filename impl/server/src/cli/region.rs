@@ -10,8 +10,8 @@ use ringleader_system::exit::Failure;
 use ringleader_system::process::print;
 use serde_json::json;
 use std::process::ExitCode;
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{io, thread};
 
 /// The timeout of a request. It is longer than a node waits for the control plane and its peers.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -107,7 +107,7 @@ fn find(arguments: &Arguments) -> Result<(String, Received<RegionReport>), Failu
                 "{url} is in {}, not in {name}",
                 json!(found.region)
             )),
-            Err(error) => silent(&format!("no node of {name} answers; {url}"), &error),
+            Err(error) => endpoint::failure(&format!("no node of {name} answers; {url}"), &error),
         };
     }
     Err(failure)

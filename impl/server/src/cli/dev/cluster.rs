@@ -94,7 +94,9 @@ impl Cluster {
         self.lock(&self.data.clone())?;
         let sites = regions::sites(&self.data, arguments, nodes)?;
         let (mut clusters, mut trust) = (Vec::new(), Trust::default());
-        trust.key.credentials.clone_from(&arguments.credentials);
+        // As in the nodes, the environment overrides their files.
+        let inherited = env::var_os("RINGLEADER_CREDENTIALS").map(PathBuf::from);
+        trust.key.credentials = inherited.or_else(|| arguments.credentials.clone());
         for site in &sites {
             if site.region.is_some() {
                 self.lock(&site.data)?;
