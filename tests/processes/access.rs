@@ -1,9 +1,9 @@
 //! Tests that policies neither outlive their users nor die with their tables.
 
-use crate::cluster::{Cluster, KEYS, SIGNED, eventually, until};
-use ringleader_client::{Access, Native, Outcome};
+use crate::cluster::{Cluster, KEYS, SIGNED, body_of, eventually, until};
+use ringleader::simulated::signed_headers_in;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::time::UNIX_EPOCH;
 
 const TABLE: &str = "arn:aws:dynamodb:local:000000000000:table/salaries";
 const DENIED: &str = "AccessDenied";
@@ -24,13 +24,14 @@ fn new_user(cluster: &Cluster, name: &str) -> Key {
 }
 
 fn call(cluster: &Cluster, key: &Key, operation: &str, body: &Value) -> Result<Value, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
-        let access = Access::default().signing_in(&key[0], &key[1], None);
-        let client = Native::connect_with(cluster.address(0), &access, Duration::from_mins(1));
-        let outcome = client.await.map_err(|it| it.to_string())?.call(operation, body).await;
-        if let Outcome::Ok(value) = outcome { Ok(value) } else { Err(format!("{outcome:?}")) }
-    })
+    let service = if operation == "DescribeStream" { "DynamoDBStreams" } else { "DynamoDB" };
+    let (target, body) = (format!("{service}_20120810.{operation}"), body.to_string());
+    let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let (route, headers) = (("POST", "/"), [("x-amz-target", &*target)]);
+    let signed = signed_headers_in(None, route, &headers, body.as_bytes(), (&key[0], &key[1]), now);
+    let lines = signed.unwrap().into_iter().map(|(name, value)| format!("{name}: {value}\r\n"));
+    let lines = lines.collect::<Vec<_>>().concat();
+    body_of(cluster.exchange_with(0, "POST /", &lines, operation, &body))
 }
 
 fn user_arn(name: &str) -> Value {

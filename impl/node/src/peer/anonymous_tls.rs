@@ -10,8 +10,6 @@
 //! recording of the traffic holds nothing that depends on it.
 
 use crate::system::{self, Stream};
-use ring::rand::SystemRandom;
-use ring::signature::Ed25519KeyPair;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
@@ -33,6 +31,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 /// A value that only the two ends of one TLS connection know.
 pub(super) type Binding = [u8; 32];
 
+/// What precedes the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410).
+const ED25519_KEY: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
 #[allow(deprecated, reason = "the provider that replaces ring needs minutes and cmake to build")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     Arc::new(CryptoProvider { secure_random: &NodeRandom, ..crypto::ring::default_provider() })
@@ -49,11 +50,11 @@ static CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
     Arc::new(config).into()
 });
 
-/// TLS needs a key at the accepting end, so each process makes one up.
-static ACCEPTOR: LazyLock<TlsAcceptor> = LazyLock::new(|| {
-    let key = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
-    let key = key.expect("the system has random numbers");
-    let key = any_eddsa_type(&key.as_ref().into()).expect("it is an Ed25519 key");
+/// TLS needs a key at the accepting end, so each connection makes one up.
+fn acceptor() -> io::Result<TlsAcceptor> {
+    let mut seed = [0; 32];
+    system::fill_random(&mut seed)?;
+    let key = any_eddsa_type(&[ED25519_KEY, &seed].concat().into()).map_err(io::Error::other)?;
     let public = key.public_key().expect("an Ed25519 key has a public key").to_vec();
     let key = Arc::new(CertifiedKey::new(vec![public.into()], key));
     let mut config = ServerConfig::builder_with_provider(Arc::clone(&PROVIDER))
@@ -62,8 +63,8 @@ static ACCEPTOR: LazyLock<TlsAcceptor> = LazyLock::new(|| {
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(key)));
     config.send_tls13_tickets = 0;
-    Arc::new(config).into()
-});
+    Ok(Arc::new(config).into())
+}
 
 pub(super) async fn connect(stream: Stream) -> io::Result<(client::TlsStream<Stream>, Binding)> {
     let stream = CONNECTOR.connect(Ipv4Addr::UNSPECIFIED.into(), stream).await?;
@@ -72,7 +73,7 @@ pub(super) async fn connect(stream: Stream) -> io::Result<(client::TlsStream<Str
 }
 
 pub(super) async fn accept(stream: Stream) -> io::Result<(server::TlsStream<Stream>, Binding)> {
-    let stream = ACCEPTOR.accept(stream).await?;
+    let stream = acceptor()?.accept(stream).await?;
     let binding = binding(stream.get_ref().1)?;
     Ok((stream, binding))
 }
