@@ -65,7 +65,7 @@ fn addresses_may_be_host_names() {
 
 #[test]
 fn a_node_on_all_addresses_advertises_the_one_that_its_client_used() {
-    let cluster = single("");
+    let cluster = single("insecure = true");
     cluster.edit(0, "api_address = \"127.0.0.1", "api_address = \"0.0.0.0");
     let _node = cluster.enroll(0, &[]);
     let described = cluster.call(0, "DescribeEndpoints", &json!({}));

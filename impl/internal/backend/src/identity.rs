@@ -1,7 +1,7 @@
 //! Assigns the cluster's id, raises its feature level, and keeps both in the store.
 //!
-//! The leader of group 0 proposes one log entry for both, once every member runs a release that
-//! supports the level. The other nodes learn the result by applying that entry, or from a peer.
+//! The leader of group 0 proposes a log entry for the id, and another once every member runs a release
+//! that supports a higher level. The other nodes learn the result by applying it, or from a peer.
 //!
 //! A node never runs below [`FeatureLevel::OLDEST`], even if its directory is older. It needs no
 //! entry for that level, because it exchanges nothing with a release that lacks it.
@@ -29,13 +29,16 @@ const ROUTER_CONNECTION_MAX: Duration = Duration::from_secs(2);
 pub(crate) async fn settle(registry: Registry, first: Hosted<NodeState>) {
     let (node, cluster) = (registry.node(), registry.node().cluster());
     while !cluster.is_settled() {
-        if first.handle.status().role == Role::Leader && may_raise(&registry).await {
-            let id = ClusterId::from_bytes(Random::secret());
-            let id = cluster.identity().cluster.unwrap_or(id);
-            let entry = ringleader_group_state::cluster::raise(Identity::new(
-                Some(id),
-                FeatureLevel::SUPPORTED,
-            ));
+        let known = cluster.identity();
+        // Most features need the id, so it does not wait for the members that hold the level back.
+        if first.handle.status().role == Role::Leader
+            && (known.cluster.is_none() || may_raise(&registry).await)
+        {
+            let identity = match known.cluster {
+                None => Identity::new(Some(ClusterId::from_bytes(Random::secret())), known.level),
+                id => Identity::new(id, FeatureLevel::SUPPORTED),
+            };
+            let entry = ringleader_group_state::cluster::raise(identity);
             // Ignore the outcome. The read below shows what was actually applied.
             first.handle.write(entry).await;
         }
@@ -61,12 +64,7 @@ pub(crate) fn at_start(stored: Identity, has_joined: bool) -> Identity {
 }
 
 async fn may_raise(registry: &Registry) -> bool {
-    let (node, level) = (registry.node(), registry.node().cluster().identity().level);
-    // The founders of a new cluster start at the highest level, and never talk to a node of an
-    // older release.
-    if level >= FeatureLevel::SUPPORTED {
-        return true;
-    }
+    let node = registry.node();
     // The control plane has no records of routers. Give them time to connect, in case this leader
     // has only just started.
     let all_support = || {

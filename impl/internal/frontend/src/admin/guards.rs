@@ -27,7 +27,7 @@ const COMMAND_BYTES_MAX: usize = 256 << 10;
 const DESCRIBE: &str = "DescribeCluster";
 
 /// The header that makes a browser ask for an access key and its monitoring password.
-const CHALLENGE: HeaderValue = HeaderValue::from_static("Basic realm=\"ringleader\"");
+const CHALLENGE: &str = "Basic realm=\"ringleader\"";
 
 /// One request, apart from its route.
 #[derive(Clone, Copy)]
@@ -88,7 +88,9 @@ impl Server {
             let mut response = refusal(&error);
             if error.status() < 500 && error.kind() != ErrorKind::AccessDenied {
                 *response.status_mut() = StatusCode::UNAUTHORIZED;
-                response.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGE);
+                response
+                    .headers_mut()
+                    .insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
             }
             return Some(response);
         }
