@@ -86,6 +86,12 @@ pub(super) struct Decoder {
     /// The decoder for an encoding other than UTF-8, or `None` for UTF-8.
     other: Option<encoding_rs::Decoder>,
     has_ended: bool,
+    evidence: Evidence,
+}
+
+/// What the text so far says about whether it is read with the right encoding.
+#[derive(Default)]
+struct Evidence {
     /// Whether a byte order mark has settled the encoding.
     is_marked: bool,
     /// Whether any line has had well-formed text outside ASCII.
@@ -128,20 +134,20 @@ impl Decoder {
 
     /// Notes the decoded text of a line, as evidence of the file's encoding.
     pub(super) fn note(&mut self, line: u64, text: &[u8]) {
-        if self.is_marked || text.is_ascii() {
+        if self.evidence.is_marked || text.is_ascii() {
             return;
         }
         if str::from_utf8(text).is_ok() {
-            self.has_other_text = true;
+            self.evidence.has_other_text = true;
         } else {
-            self.malformed.get_or_insert(line);
+            self.evidence.malformed.get_or_insert(line);
         }
     }
 
     /// Returns a malformed line, if other lines are probably garbled. That line shows that the file
     /// has another encoding, so any text outside ASCII that did decode has done so only by chance.
     pub(super) fn proof_of_garbling(&self) -> Option<u64> {
-        self.malformed.filter(|_| self.has_other_text)
+        self.evidence.malformed.filter(|_| self.evidence.has_other_text)
     }
 
     /// Decodes bytes from the front of `input`. An empty `input` signals the end of the object.
@@ -158,7 +164,7 @@ impl Decoder {
                 return Ok(bytes);
             }
             let (encoding, mark) = self.encoding()?;
-            self.is_marked = mark > 0;
+            self.evidence.is_marked = mark > 0;
             self.other = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
             (bytes, self.has_begun) = (self.start.split_off(mark), true);
         }
