@@ -35,7 +35,6 @@ mod classify;
 mod expiry;
 pub mod export;
 mod file;
-mod folder;
 pub mod import;
 pub mod inventory;
 pub mod keys;

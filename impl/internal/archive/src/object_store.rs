@@ -1,9 +1,12 @@
 //! The implementation of buckets for real folders and S3. Requests run on a dedicated thread.
 
+mod folder;
+
+pub(crate) use folder::is_like_upload;
+
 use super::bucket::Pages;
 use super::bucket::{Bucket, Error, Objects, Reply};
 use super::classify::{self, explained};
-use super::folder;
 use super::pages::Listing;
 use super::s3_http::{Connector, filled, unfilled};
 use bytes::Bytes;
@@ -279,7 +282,7 @@ impl Bucket for Real {
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
         if let (Backend::Folder(root), Some(range)) = (&self.backend, range.clone())
-            && folder::is_like_upload(name)
+            && is_like_upload(name)
             && Path::parse(name).is_ok()
         {
             let (path, name) = (root.join(name.trim_start_matches('/')), name.to_owned());

@@ -1,7 +1,7 @@
 //! Finds the files of an import. If they belong to an export, its manifests must describe exactly those files.
 
 use super::super::bucket::get_nonempty;
-use super::super::folder::is_like_upload;
+use super::super::object_store::is_like_upload;
 use super::super::{Error, Objects};
 use super::Format;
 use bytes::Bytes;

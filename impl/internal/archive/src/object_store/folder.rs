@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 /// Returns whether the library takes an object of this name for an unfinished upload.
-pub(super) fn is_like_upload(name: &str) -> bool {
+pub(crate) fn is_like_upload(name: &str) -> bool {
     let file = name.rsplit('/').next().unwrap_or(name);
     file.split_once('#')
         .is_some_and(|(_, end)| !end.is_empty() && end.bytes().all(|it| it.is_ascii_digit()))
