@@ -155,11 +155,12 @@ pub(super) fn exchange(
 /// signature, that works without knowing the node's region, and while the node's clock is wrong.
 pub(super) fn exchange_body(
     endpoint: &str,
-    request: (Method, &str, &[u8]),
+    (method, path, body): (Method, &str, &[u8]),
     timeout: Duration,
     trust: &Trust,
     signer: Option<&Signer>,
 ) -> io::Result<(u16, Value)> {
+    let request = (method, path, body);
     let ask = |login: Login<'_>| exchange_once(endpoint, request.clone(), timeout, trust, login);
     let denial = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
     if let Some(signer) = signer {
