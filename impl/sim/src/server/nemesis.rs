@@ -368,6 +368,9 @@ impl Strike {
         machine.paused_until.update(|it| it.max(until));
         world.note_step(self.duration_ms + tail_ms, false);
         world.set_clock_rate(&machine, -1_000_000);
+        // The process's timers cannot be stopped, and would depose a leader as soon as it resumes.
+        // Serve the waiting requests before they fire.
+        world.network.wake_for_clients(machine.number);
         world.network.cut(&ways, true);
         self.delay(tail_ms).await;
         world.set_clock_rate(&machine, 0);

@@ -156,6 +156,16 @@ impl Network {
         }
     }
 
+    /// Wakes the tasks that serve a machine's clients. If the machine is paused, they are the first
+    /// to run when it resumes.
+    pub(super) fn wake_for_clients(&self, machine: usize) {
+        for connection in
+            self.open().into_iter().filter(|it| it.machines == [CLIENT_MACHINE, machine])
+        {
+            connection.wake();
+        }
+    }
+
     /// Resets about half of a machine's connections.
     pub(super) fn reset(&self, machine: usize) {
         for connection in self.open().into_iter().filter(|it| it.machines.contains(&machine)) {

@@ -9,6 +9,7 @@ use super::recovery_cases::{Case, run_with};
 use super::settle::each_replica;
 use super::world::{World, sleep_ms};
 use crate::random::Random;
+use ringleader_api::header;
 use serde_json::json;
 use std::rc::Rc;
 use std::time::Duration;
@@ -99,21 +100,28 @@ async fn is_read_stale_after_a_pause(mut case: Case) -> bool {
     let leader = (0..FOUNDERS).find(leads).unwrap();
     let request =
         json!({ "TableName": "small", "Key": { "id": { "N": "2" } }, "ConsistentRead": true });
-    case.at = leader;
-    case.call("GetItem", &request).await;
+    let (body, target) = (request.to_string(), "DynamoDB_20120810.GetItem");
+    let headers = [("x-amz-target", target), ("content-type", header::CONTENT_TYPE)];
+    let finds_item = async |case: &mut Case| loop {
+        let reply = case.client.http(leader, ("POST", "/"), &headers, body.as_bytes()).await;
+        match reply.filter(|it| it.status == 200) {
+            Some(reply) => break reply.body.get("Item").is_some(),
+            None => sleep_ms(200).await,
+        }
+    };
+    assert!(!finds_item(&mut case).await);
     // Switch off `LEASE-1`, which would end the run before a client sees anything.
     case.world.raft.borrow_mut().is_suspended = true;
-    let (fault, duration_ms) = (Fault::Freeze, 8_000);
+    let (fault, duration_ms) = (Fault::Freeze, 3_000);
     let planned = PlannedFault { at_ms: 0, trigger: None, fault, duration_ms, seed: 0 };
     let resumes_ms = case.world.record.now_ms() + duration_ms;
     let moment = (Random::new(0), Some(leader));
     tokio::task::spawn_local(nemesis::strike(Rc::clone(&case.world), planned, moment));
-    sleep_ms(4_000).await;
+    sleep_ms(1_500).await;
     case.at = (leader + 1) % FOUNDERS;
     case.put("small", 2..3).await;
-    case.at = leader;
-    case.world.sleep_until_ms(resumes_ms - 100).await;
-    case.call("GetItem", &request).await.get("Item").is_none()
+    assert!(case.world.record.now_ms() < resumes_ms);
+    !finds_item(&mut case).await
 }
 
 #[test]
@@ -123,6 +131,8 @@ fn a_strong_read_after_a_pause_of_the_clocks_is_stale_only_with_leases() {
         assert_eq!(is_read_stale_after_a_pause(case).await, has_lease);
     };
     for has_lease in [true, false] {
-        run_with(&[], script, |setup| (setup.has_lease, setup.home_groups) = (has_lease, 1));
+        run_with(&[], script, |setup| {
+            (setup.has_lease, setup.home_groups, setup.frontend_threads) = (has_lease, 1, 0);
+        });
     }
 }
