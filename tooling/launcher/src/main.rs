@@ -49,6 +49,9 @@ fn launch() -> io::Result<io::Error> {
         }
         // `verify` builds the remaining programs itself, while it checks the models.
         build(&["model", "verify"], &this)?;
+    } else if program == "model" && arguments.iter().any(|it| it == "--protocol") {
+        // The check of a protocol ends with `prove`, which is built sooner beside `model` than after it.
+        build(&["model", "prove"], &this)?;
     } else {
         build(&[program], &this)?;
     }

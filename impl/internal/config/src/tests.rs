@@ -16,8 +16,8 @@ pub(super) const GOOD: &str = r#"
 "#;
 
 #[test]
-fn the_timing_with_a_lease_is_that_of_the_core() {
-    let group = load(&format!("lease = true\n{GOOD}")).unwrap().group();
+fn the_default_timing_is_that_of_the_core() {
+    let group = load(GOOD).unwrap().group();
     assert_eq!(group, group::Config::new(group.id, group.voters));
 }
 

@@ -1,7 +1,7 @@
 //! The configuration of a replica: its id, limits and options.
 
 use super::snapshot::Trim;
-use super::timing::{Drift, Lease, Timing};
+use super::timing::{Lease, Timing};
 use crate::ids::{ReplicaId, Tick};
 use crate::quorum::ReplicaSet;
 
@@ -41,20 +41,21 @@ impl Config {
     /// are `voters`.
     ///
     /// A leader sends a heartbeat every 50 ms, and a follower campaigns after 300 to 600 ms without one.
-    /// Pre-vote and check-quorum are on. The leader serves reads under a lease of 200 ms, which is safe while
-    /// no clock's rate is off by more than a tenth. Logs are trimmed up to the lowest checkpoint.
+    /// Pre-vote and check-quorum are on. A majority confirms every read, so no clock affects safety. Logs are
+    /// trimmed up to the lowest checkpoint.
+    ///
+    /// A lease saves that confirmation, but gives stale reads if a machine is paused together with its clock:
     ///
     /// ```
-    /// use ringleader_core::group::Config;
+    /// use ringleader_core::group::{Config, Lease};
     /// use ringleader_core::ids::ReplicaId;
     /// use ringleader_core::quorum::ReplicaSet;
     ///
     /// let mut config = Config::new(ReplicaId(0), ReplicaSet::first(3));
-    /// config.timing.lease = None; // Every read asks a majority, so no clock affects safety.
+    /// config.timing.lease = Some(Lease::USUAL);
     /// ```
     #[must_use]
     pub fn new(id: ReplicaId, voters: ReplicaSet) -> Self {
-        let lease = Lease { span: Tick(200_000), drift: Drift { parts: 1, of: 10 } };
         Self {
             id,
             voters,
@@ -70,8 +71,9 @@ impl Config {
             timing: Timing {
                 evidence: Some(Tick(150_000)),
                 quorum_timeout: Some(Tick(600_000)),
-                lease: Some(lease),
-                promise: Some(lease.wait()),
+                lease: None,
+                // Another replica may have a lease, as during a change of that setting.
+                promise: Some(Lease::USUAL.wait()),
             },
             trim: Trim::BelowEveryCheckpoint,
         }

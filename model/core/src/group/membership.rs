@@ -36,6 +36,7 @@
 //! * `MEMBER-4` a leader outside its own configuration steps down once that is committed.
 //! * `MEMBER-5` a leader that is not transferring leadership can always cancel an add whose learner is
 //!   not promoted yet.
+//! * `MEMBER-6` up to its commit index, a replica has the configuration of the committed entries, also after a snapshot.
 
 use super::{Answer, Config, Group, Leader, Message, Payload, Progress, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId};

@@ -18,7 +18,7 @@
 //! Invariants:
 //! * `SNAPSHOT-5` neither a heartbeat nor an acknowledgement without progress repeats a part.
 //! * `SNAPSHOT-6` a leader does not trim the entries that its learner needs next.
-//! * `SNAPSHOT-7` when the driver gives up on a learner, the log is trimmed as if there were none.
+//! * `SNAPSHOT-7` when the driver gives up on a learner, the log is trimmed as if that learner were gone.
 
 use super::{Ask, Change, Flow, Group, Message, Progress, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId};
@@ -45,8 +45,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     #[must_use]
     pub fn log_reserved_after(&self) -> Option<LogIndex> {
         let added = self.learner().and_then(|it| self.progress(it)).map(|it| it.needs_log_after());
-        let lasting = self.lasting_learners().iter().filter_map(|it| self.log_reserved_for(it));
-        lasting.chain(added).min()
+        self.reserved_for_lasting_learners().chain(added).min()
+    }
+
+    fn reserved_for_lasting_learners(&self) -> impl Iterator<Item = LogIndex> {
+        self.lasting_learners().iter().filter_map(|it| self.log_reserved_for(it))
     }
 
     /// Sends the next snapshot part to a peer whose next entry is no longer in the log. If the log
@@ -152,7 +155,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return self.give_up_on_learner(to, effects);
         }
         if self.learner() == Some(to) {
-            self.trim_all_to(self.trim_floor(), effects);
+            let index = self.reserved_for_lasting_learners().fold(self.trim_floor(), LogIndex::min);
+            self.trim_all_to(index, effects);
         } else if self.is_leader() && self.storage_voters().contains(to) {
             self.trim_past_laggards(effects);
         }

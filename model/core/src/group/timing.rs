@@ -55,6 +55,9 @@ pub struct Drift {
 }
 
 impl Lease {
+    /// A lease of 200 ms, which is safe while no clock's rate is off by more than a tenth.
+    pub const USUAL: Self = Self { span: Tick(200_000), drift: Drift { parts: 1, of: 10 } };
+
     /// Returns how long a replica must withhold its vote, on its own clock, after it confirms a
     /// round. This is `span * (1 + rho) / (1 - rho)` rounded up, where `rho` is the drift. It
     /// covers the worst case, in which the leader has the slowest allowed clock and the voter the

@@ -5,6 +5,7 @@ use super::{
     Adjustable, Listed, Options, Progress, ReplayError, Replayed, Report, Resource, Verdict,
     cpu_since, cpu_time,
 };
+use crate::search::fingerprint::{self, Width};
 use crate::search::random::Random;
 use crate::search::{RandomWalk, WalkReport};
 use ringleader_trace::Trace;
@@ -17,8 +18,8 @@ impl Family {
     /// family's bounds should be too large for an exhaustive search, and the catalog needs the family to replay a
     /// trace.
     ///
-    /// Every fourth round has all features on. The others each leave out a random third, because one feature can keep
-    /// a walk away from the bug of another (swarm testing: Groce et al., ISSTA 2012).
+    /// Every eighth round has all features on. The others have a random quarter, half or three quarters of them, because
+    /// one feature can keep a walk away from the bug of another (swarm testing: Groce et al., ISSTA 2012).
     #[must_use]
     pub fn walks(
         &self,
@@ -33,6 +34,7 @@ impl Family {
             whole: family.model(family.combination(family.everything())),
             plan: Plan {
                 family: family.clone(),
+                salt: fingerprint::of_bytes(name.as_bytes(), Width::Narrow).0[0],
                 rounds: bounds.get("rounds", rounds, 1..=u32::MAX.into()),
                 steps,
                 seed: bounds.get("seed", 1, 0..=u32::MAX.into()),
@@ -51,6 +53,8 @@ struct Walks {
 
 struct Plan {
     family: Family,
+    /// Makes the walks differ from those of other entries with the same seed.
+    salt: u64,
     rounds: u64,
     steps: u64,
     seed: u64,
@@ -69,10 +73,12 @@ struct Tally {
 impl Plan {
     /// Returns the features of a round, and its walks.
     fn round(&self, round: u64) -> (Combination, RandomWalk) {
-        let mut random = Random::nth(self.seed, round);
-        let is_on = |_: &usize| round.is_multiple_of(4) || random.below(3) > 0;
+        let mut random = Random::nth(self.salt ^ self.seed, round);
+        let quarters = if round.is_multiple_of(8) { 4 } else { [1, 2, 2, 3][random.below(4)] };
+        let is_on = |_: &usize| random.below(4) < quarters;
         let mask = (0..self.family.features.len()).filter(is_on).map(|at| 1 << at).sum();
-        let how = RandomWalk { steps: self.steps, seed: self.seed << 32 | round, threads: 1 };
+        let how =
+            RandomWalk { steps: self.steps, seed: random.below(usize::MAX) as u64, threads: 1 };
         (self.family.combination(mask), how)
     }
 

@@ -111,6 +111,9 @@ enum Symmetry {
     Off,
 }
 
+/// The outcomes of further checks, with their names.
+type Outcomes<'c> = Vec<(&'c str, Outcome)>;
+
 /// Parses a number of bytes with an optional K, M or G suffix.
 fn bytes(text: &str) -> Result<usize, String> {
     let (digits, unit) = match text.as_bytes().last() {
@@ -187,18 +190,18 @@ impl Check {
         Ok(checked)
     }
 
-    /// Runs the further checks of the chosen protocol. Returns their outcomes, and what was left out.
+    /// Runs the further checks of the chosen protocol, until it is refuted. Returns their outcomes, and what was left out.
     fn check_further<'c>(
         &self,
         catalog: &'c Catalog,
         mut is_refuted: bool,
-    ) -> Result<(Vec<(&'c str, Outcome)>, Vec<String>)> {
+    ) -> Result<(Outcomes<'c>, Vec<String>)> {
         let (mut outcomes, mut not_run) = (Vec::new(), Vec::new());
         let is_whole = self.names.is_empty() && self.changes.choices().is_empty();
         match self.protocol.as_deref().filter(|_| is_whole && self.property.is_none()) {
             Some(protocol) => {
                 for check in catalog.further.iter().filter(|it| it.protocols.contains(&protocol)) {
-                    if self.fail_fast && is_refuted {
+                    if is_refuted {
                         not_run.push(check.name.clone());
                         continue;
                     }

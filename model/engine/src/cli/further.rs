@@ -23,6 +23,10 @@ pub(super) type Last = Box<dyn Fn(&[&dyn Listed]) -> Option<Outcome>>;
 pub enum Outcome {
     /// The check found nothing. The text says what it covered.
     Holds(String),
+    /// The check found nothing, but a model has not its pinned number of states.
+    Changed(String),
+    /// The check is not available. The text says why.
+    NotRun(String),
     /// The check refutes the protocol.
     Violated(String),
     /// The check found nothing, but did not cover what it should.
@@ -36,6 +40,8 @@ impl Outcome {
     pub(super) fn parts(&self) -> (&'static str, &str) {
         match self {
             Self::Holds(text) => ("holds", text),
+            Self::Changed(text) => ("changed", text),
+            Self::NotRun(text) => ("not run", text),
             Self::Violated(text) => ("violated", text),
             Self::Undecided(text) => ("undecided", text),
             Self::Unreached(text) => ("unreached", text),

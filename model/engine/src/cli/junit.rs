@@ -20,9 +20,11 @@ fn further_case((name, outcome): &(&str, Outcome)) -> TestCase {
     let (verdict, text) = outcome.parts();
     let mut status = match outcome {
         Outcome::Holds(_) => TestCaseStatus::success(),
-        Outcome::Violated(_) | Outcome::Undecided(_) | Outcome::Unreached(_) => {
-            TestCaseStatus::non_success(NonSuccessKind::Failure)
-        }
+        Outcome::NotRun(_) => TestCaseStatus::skipped(),
+        Outcome::Changed(_)
+        | Outcome::Violated(_)
+        | Outcome::Undecided(_)
+        | Outcome::Unreached(_) => TestCaseStatus::non_success(NonSuccessKind::Failure),
     };
     status.set_message(format!("{verdict}: {text}"));
     let mut case = TestCase::new(*name, status);

@@ -1,11 +1,10 @@
 //! The catalog of all models of all protocols, by tier, behind one object-safe trait.
 
 use crate::protocols::entry::Chosen;
-use crate::protocols::group::catalog::ladder;
+use crate::protocols::group::catalog::{features, ladder};
 use crate::protocols::{Entry, group, quorum, served_split};
-use ringleader_engine::Tier;
-
 use ringleader_engine::check::Listed;
+use ringleader_engine::{Family, Tier};
 
 /// Returns every named model, both those that must hold and those that must fail.
 #[must_use]
@@ -13,11 +12,20 @@ pub fn all() -> Vec<Box<dyn Listed>> {
     [quick(), standard(), deep()].into_iter().flatten().collect()
 }
 
+/// Returns the families, whose features the command line can combine.
+#[must_use]
+pub fn families() -> Vec<Family> {
+    vec![features::invariants(), features::traps(), features::large()]
+}
+
 /// Returns the models of the `quick` tier, in the order in which they run.
 #[must_use]
 pub fn quick() -> Vec<Box<dyn Listed>> {
     let holding = listed(group::catalog::quick()).chain(listed(quorum::catalog::quick()));
     let holding = holding.chain(listed(ladder::quick())).chain(hand_written(Tier::Quick));
+    let walks = [("election-walks", "election"), ("replication-walks", "replication")]
+        .map(|names| features::large().walks(names, 400, 2_500));
+    let holding = holding.chain(features::pairs()).chain(walks);
     holding.chain(listed(quorum::catalog::refuted())).collect()
 }
 
@@ -29,6 +37,7 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
         .chain(listed(ladder::standard()))
         .chain(listed(served_split::catalog::standard()))
         .chain(hand_written(Tier::Standard))
+        .chain(features::triples())
         .collect()
 }
 

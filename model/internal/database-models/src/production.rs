@@ -1,5 +1,5 @@
 //! Models of one Raft group with all of the server's options at once: every replica runs
-//! [`Config::new`] unchanged.
+//! [`Config::new`], with the lease that an operator may choose.
 //!
 //! Those options are the leader's no-op, pipelining, trimming and snapshots, pre-vote, check-quorum
 //! and leases. The other Raft models explore every schedule, but with only a few of the options.
@@ -19,7 +19,7 @@ use observed::Journal;
 use ringleader_core::group::invariant::{self, Committed};
 use ringleader_core::group::script::{Cause, Turn};
 use ringleader_core::group::{
-    Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told,
+    Ask, Change, Config, Durable, Group, Lease, Message, Payload, Request, Timer, Told,
 };
 use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
@@ -117,7 +117,9 @@ struct Nodes {
 }
 
 fn config(node: u8) -> Config {
-    Config::new(ReplicaId(node), ReplicaSet::first(3))
+    let mut config = Config::new(ReplicaId(node), ReplicaSet::first(3));
+    config.timing.lease = Some(Lease::USUAL);
+    config
 }
 
 impl Node {

@@ -9,6 +9,8 @@ use std::collections::BTreeSet;
 pub(crate) enum Verdict {
     #[default]
     Holds,
+    /// Every step holds, but a model has not its pinned number of states.
+    Changed,
     /// No violation was found, but the check was incomplete or undecided.
     Void,
     Violated,
@@ -18,6 +20,7 @@ impl Verdict {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Holds => "holds",
+            Self::Changed => "changed",
             Self::Void => "void",
             Self::Violated => "violated",
         }
@@ -26,7 +29,7 @@ impl Verdict {
     pub(crate) fn exit_code(self) -> u8 {
         match self {
             Self::Holds => 0,
-            Self::Void => UNDECIDED,
+            Self::Changed | Self::Void => UNDECIDED,
             Self::Violated => VIOLATED,
         }
     }
@@ -63,12 +66,12 @@ impl Finding {
         }
     }
 
-    /// Changes a verdict of `Holds` to `Void` unless the steps have covered every action and
+    /// Changes a verdict of `Holds` or `Changed` to `Void` unless the steps have covered every action and
     /// situation in `wanted`.
     pub(crate) fn require<'a>(&mut self, wanted: impl IntoIterator<Item = &'a str>) {
         let missing: Vec<&str> =
             wanted.into_iter().filter(|it| !self.coverage.contains(it)).collect();
-        if self.verdict == Verdict::Holds && !missing.is_empty() {
+        if self.verdict < Verdict::Void && !missing.is_empty() {
             (self.verdict, self.explanation) =
                 (Verdict::Void, format!("never reached: {}\n", missing.join("; ")));
         }

@@ -56,9 +56,16 @@ pub(crate) fn explore_within<S: Finite>(
     // For each state but the first: the number of its predecessor, and the step from there.
     let mut origins: Vec<(usize, S::Step)> = Vec::new();
     let (mut open, mut edges) = (VecDeque::from([(0, initial)]), 0);
-    // Stop at twice the expected size, because a mutant may have infinitely many states.
-    while let Some((number, state)) = open.pop_front().filter(|_| seen.len() <= 2 * expected.end())
-    {
+    // A changed protocol may have infinitely many states.
+    let states_max = 20 * expected.end() + 10_000;
+    while let Some((number, state)) = open.pop_front() {
+        if seen.len() > states_max {
+            let pinned = expected.end();
+            return Finding::failed(
+                Verdict::Void,
+                format!("gave up after {states_max} states, with at most {pinned} pinned\n"),
+            );
+        }
         for step in subject.steps(&state) {
             match subject.take(&state, &step) {
                 Ok(None) => {}
@@ -80,19 +87,18 @@ pub(crate) fn explore_within<S: Finite>(
             }
         }
     }
+    let mut finding = Finding::holds(edges, subject.coverage());
     if !expected.contains(&seen.len()) {
         let (least, most) = expected.into_inner();
         let expected = if least == most { least.to_string() } else { format!("{least} to {most}") };
-        return Finding::failed(
-            Verdict::Void,
-            format!(
-                "found {} states, but the model is pinned at {expected}\n\
-                 If you meant to change the protocol, run `cargo model check --repin` first.\n",
-                seen.len()
-            ),
+        finding.verdict = Verdict::Changed;
+        finding.explanation = format!(
+            "found {} states, but the model is pinned at {expected}\n\
+             If you meant to change the protocol, run `cargo model check --repin`.\n",
+            seen.len()
         );
     }
-    Finding::holds(edges, subject.coverage())
+    finding
 }
 
 /// Takes one walk of at most `length` steps, which `choose` proposes.

@@ -26,7 +26,8 @@ use rustc_hash::FxHashSet;
 use stateright::Model;
 use std::fmt::Debug;
 
-const WALKS: usize = 60;
+/// The default for the maximum number of walks.
+pub(crate) const WALKS: usize = 60;
 const STEPS: usize = 60;
 /// The number of consecutive walks without a new step after which the audit stops. See [`repeat`].
 pub(super) const STALE_WALKS_MAX: usize = 6;
@@ -75,21 +76,24 @@ pub(crate) fn doubt<P: Protocol>(world: &World<P>, equality: Equality) -> Option
     // With clocks, take all the walks. A repeated step may still reveal a problem, because the
     // plain copies are at a different time.
     let stale_walks_max =
-        if world.protocol().clocks() == Clocks::Off { STALE_WALKS_MAX } else { WALKS };
-    repeat(stale_walks_max, &mut |taken| walk(world, equality, taken, &mut random)).err()
+        if world.protocol().clocks() == Clocks::Off { STALE_WALKS_MAX } else { world.audit_walks };
+    repeat((world.audit_walks, stale_walks_max), &mut |taken| {
+        walk(world, equality, taken, &mut random)
+    })
+    .err()
 }
 
 /// The steps that the walks have taken.
 pub(super) type Taken = FxHashSet<(State, Action)>;
 
-/// Takes up to `WALKS` walks. Stops early once `stale_walks_max` consecutive walks have taken no
+/// Takes up to `walks` walks. Stops early once `stale_walks_max` consecutive walks have taken no
 /// new step, as happens in a small world.
 pub(super) fn repeat<E>(
-    stale_walks_max: usize,
+    (walks, stale_walks_max): (usize, usize),
     walk: &mut dyn FnMut(&mut Taken) -> Result<(), E>,
 ) -> Result<(), E> {
     let (mut taken, mut stale) = (Taken::default(), 0);
-    for _ in 0..WALKS {
+    for _ in 0..walks {
         let known = taken.len();
         walk(&mut taken)?;
         stale = if taken.len() == known { stale + 1 } else { 0 };

@@ -38,7 +38,7 @@ pub(super) fn test<P: Protocol>(world: &World<P>) -> Result<(), Refusal<P>> {
         return Ok(());
     }
     let world = world.with_all_promises();
-    repeat(STALE_WALKS_MAX, &mut |taken| {
+    repeat((world.audit_walks, STALE_WALKS_MAX), &mut |taken| {
         Walk { world: &world, state: world.first_state(), forgotten: Vec::new() }
             .take(taken, random)
     })
@@ -48,8 +48,9 @@ pub(super) fn test<P: Protocol>(world: &World<P>) -> Result<(), Refusal<P>> {
 struct Walk<'w, P: Protocol> {
     world: &'w World<P>,
     state: State,
-    /// The deliveries of all messages that the world has forgotten in this run.
-    forgotten: Vec<Action>,
+    /// The deliveries of all messages that the world has forgotten in this run. Each comes with the delivery to blame
+    /// for that, which for the reply to a forgotten message is that message's.
+    forgotten: Vec<(Action, Action)>,
 }
 
 impl<P: Protocol> Walk<'_, P> {
@@ -58,7 +59,7 @@ impl<P: Protocol> Walk<'_, P> {
         for id in 0..world.protocol().nodes() {
             let mut out = Outbox::default();
             Node::first_start(world.protocol(), ReplicaId(id), &mut out);
-            self.note_forgotten(self.deliveries(id, out));
+            self.note_forgotten(self.deliveries(id, out), None);
         }
         for _ in 0..STEPS {
             let older: Vec<_> = (0..OLDER_TRIED.min(tried)).map(|_| random.below(tried)).collect();
@@ -78,7 +79,7 @@ impl<P: Protocol> Walk<'_, P> {
                     .filter(|it| *it != action || !world.protocol().clocks().is_prompt()),
             );
             self.state = next;
-            self.note_forgotten(known);
+            self.note_forgotten(known, None);
         }
         Ok(())
     }
@@ -100,14 +101,15 @@ impl<P: Protocol> Walk<'_, P> {
     }
 
     /// Records as forgotten each of these deliveries that the current state does not offer.
-    fn note_forgotten(&mut self, deliveries: Vec<Action>) {
+    fn note_forgotten(&mut self, deliveries: Vec<Action>, blamed: Option<&Action>) {
         let left: Vec<_> = self.world.arrivals(&self.state).collect();
         for delivery in deliveries {
             if !left.contains(&delivery)
-                && !self.forgotten.contains(&delivery)
+                && self.forgotten.iter().all(|it| it.0 != delivery)
                 && !self.has_no_gist(&delivery)
             {
-                self.forgotten.push(delivery);
+                let blamed = blamed.unwrap_or(&delivery).clone();
+                self.forgotten.push((delivery, blamed));
             }
         }
     }
@@ -128,14 +130,14 @@ impl<P: Protocol> Walk<'_, P> {
 
     /// Checks that delivering a forgotten message has no new effect. Does not advance the current
     /// state.
-    fn deliver(&mut self, delivery: &Action) -> Result<(), Refusal<P>> {
+    fn deliver(&mut self, (delivery, blamed): &(Action, Action)) -> Result<(), Refusal<P>> {
         let (Some(to), Some(next)) = (delivery.subject(), self.world.moved(&self.state, delivery))
         else {
             return Ok(());
         };
         let wanted = self.lasting(&next, to);
         if self.lasting(&self.state, to) == wanted {
-            self.note_forgotten(self.sent_by(delivery));
+            self.note_forgotten(self.sent_by(delivery), Some(blamed));
             return Ok(());
         }
         if self.can_reach(&|it| self.lasting(it, to) == wanted) {
@@ -143,7 +145,7 @@ impl<P: Protocol> Walk<'_, P> {
         }
         let step = tell(self.world, &self.state, delivery);
         let Some((_, NodeEvent::Deliver { message, .. })) =
-            self.world.node_event(&self.state, delivery)
+            self.world.node_event(&self.state, blamed)
         else {
             unreachable!("only messages are forgotten")
         };

@@ -31,6 +31,9 @@ pub struct Swarm<P: Protocol> {
     /// Returns the percentage of times that a timer, request or chore is taken when it is drawn. Use it to make
     /// disruptive steps rare.
     pub chance: fn(&P, &Node<P>, &NodeEvent<P>) -> usize,
+    /// Returns whether a node has a leading role. Many runs cut such a node off just after it has acted, and then let
+    /// the others time out.
+    pub leads: fn(&Node<P>) -> bool,
     /// The invariants that are so expensive that they are evaluated only at the end of a run.
     pub costly: &'static [&'static str],
 }
@@ -112,7 +115,8 @@ impl<P: Protocol> Walker<'_, P> {
             }
         }
         let is_due = |it: &str| it == property || property == NO_PROPERTY_PANIC;
-        (self.violated(&mut run, &is_due) == Some(property)).then_some(taken)
+        // A trace explains its violation at its last step, so it keeps one.
+        (!taken.is_empty() && self.violated(&mut run, &is_due) == Some(property)).then_some(taken)
     }
 
     /// Removes ever smaller stretches of moves for as long as the run still ends in a violation of `property` (delta

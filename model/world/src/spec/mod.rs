@@ -4,7 +4,7 @@ mod check;
 mod listed;
 mod reduced;
 
-use crate::check::audit::Equality;
+use crate::check::audit::{self, Equality};
 use crate::check::kept::Kept;
 use crate::check::liveness::Goal;
 use crate::check::swarm::Swarm;
@@ -45,6 +45,7 @@ pub struct WorldSpec<P: Bounded> {
     stops: u8,
     reductions: Vec<Reduction>,
     equality: Equality,
+    audit_walks: usize,
     kept: Kept<P>,
     swarm: Option<Swarm<P>>,
     unreachable: Vec<&'static str>,
@@ -93,6 +94,7 @@ impl<P: Bounded> WorldSpec<P> {
             stops: 0,
             reductions: Vec::new(),
             equality: Equality::Tested,
+            audit_walks: audit::WALKS,
             kept: Kept::default(),
             swarm: None,
             unreachable: Vec::new(),
@@ -117,6 +119,7 @@ impl<P: Bounded> WorldSpec<P> {
         let mut world = World::new(self.protocol.clone(), Bounds { symmetry, ..self.bounds });
         world.allow_stops(self.stops);
         world.keep(self.kept.clone());
+        world.audit_walks = self.audit_walks;
         world.set_properties(self.of_states());
         world.watch_halts();
         world
@@ -166,6 +169,11 @@ impl<P: Bounded> WorldSpec<P> {
     /// report lists this assumption.
     pub fn trust_hash(self) -> Self {
         Self { equality: Equality::Assumed, ..self }
+    }
+
+    /// Sets the maximum number of random runs with which a check tests its assumptions and reductions. The default is 60.
+    pub fn audit_walks(self, audit_walks: usize) -> Self {
+        Self { audit_walks, ..self }
     }
 
     /// Makes the model's random walks long runs of a [`Swarm`]. They check the invariants only.

@@ -190,6 +190,8 @@ pub struct World<P: Protocol> {
     /// Whether a step in which a node panics is treated as having no effect, so that a search can
     /// continue past it.
     skips_panics: bool,
+    /// The maximum number of walks in each audit of this world.
+    pub(crate) audit_walks: usize,
     /// What the world keeps although the protocol would forget it.
     kept: Kept<P>,
     /// The value of [`Protocol::forgets_waiting`], or false if the world forgets nothing.
@@ -255,6 +257,7 @@ impl<P: Protocol> World<P> {
             stops: 0,
             skips_panics: false,
             kept: Kept::default(),
+            audit_walks: crate::check::audit::WALKS,
             received: DashSet::default(),
             nodes: Interner::new(),
             messages: Interner::new(),
@@ -326,6 +329,7 @@ impl<P: Protocol> World<P> {
         let mut world = Self::new(self.protocol.clone(), bounds);
         (world.stops, world.skips_panics) = (self.stops, self.skips_panics);
         world.keep(self.kept.clone());
+        world.audit_walks = self.audit_walks;
         world.set_properties(self.properties.clone());
         world
     }

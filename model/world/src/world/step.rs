@@ -189,12 +189,19 @@ impl<P: Protocol> World<P> {
         let what = self.node_event_of(cause)?;
         let (mut after, out) = self.node(cause.node).after(&self.protocol, &what, fsync);
         let kind = match &what {
-            NodeEvent::Deliver { message, .. } => Some(kind_of(message)),
-            NodeEvent::Request { request, .. } => Some(kind_of(request)),
-            NodeEvent::Fire(timer) => Some(kind_of(timer)),
-            _ => None,
+            NodeEvent::Deliver { message, .. } => kind_of(message),
+            NodeEvent::Request { request, .. } => kind_of(request),
+            NodeEvent::Fire(timer) => kind_of(timer),
+            NodeEvent::Persist
+            | NodeEvent::Crash
+            | NodeEvent::Pass(_)
+            | NodeEvent::Pause
+            | NodeEvent::Cut(_)
+            | NodeEvent::Stop
+            | NodeEvent::RunAhead
+            | NodeEvent::Chore(_) => "",
         };
-        if let Some(kind) = kind.filter(|it| !self.received.contains(it)) {
+        if !self.received.contains(kind) {
             self.received.insert(kind);
         }
         if self.tidies() {

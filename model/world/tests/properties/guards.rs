@@ -8,7 +8,9 @@ use crate::table::Deed::{
 use crate::table::{CALM, OPTIONAL, Table};
 use crate::verdict;
 use ringleader_engine::check::{Listed, Options, Verdict};
+use ringleader_engine::search::RandomWalk;
 use ringleader_world::check::liveness::Goal;
+use ringleader_world::check::swarm::Swarm;
 use ringleader_world::clock::Clocks;
 use ringleader_world::{Bounds, WorldSpec};
 
@@ -118,6 +120,41 @@ fn a_message_that_is_forgotten_but_still_acts_is_kept() {
     };
     assert_eq!([true, false].map(|first| found(None, first)), ["GOOD in 1", "GOOD in 2"]);
     assert_eq!([true, false].map(|first| found(Some(0), first)), ["GOOD in 1", "GOOD in 2"]);
+}
+
+#[test]
+fn state_that_is_erased_but_still_read_is_kept() {
+    let found = |deeds: &[Deed]| {
+        let rows =
+            [GREETS, (0, 0, Message(0), &[Deed::Note, Become(1)]), (0, 1, Message(0), deeds)];
+        let spec = spec(table(&rows), Bounds { collect: true, ..CALM });
+        let report = spec.check(&Options::default(), &mut |_| ());
+        (verdict(&spec, None), report.notes.iter().any(|it| it.starts_with("`tidy` is off")))
+    };
+    assert_eq!(found(&[Deed::BecomeIfNoted(9)]), ("GOOD in 2".to_owned(), true));
+    assert_eq!(found(&[Deed::BecomeIfNoted(2)]), ("holds".to_owned(), true));
+    assert_eq!(found(&[Become(2)]), ("holds".to_owned(), false));
+}
+
+#[test]
+fn a_swarm_shortens_its_counterexample_to_one_that_replays() {
+    let walk = |last: u8| {
+        let chatter: &[Deed] = &[Send(1, 0, false), Write(0), Deed::Arm];
+        let rows = [
+            (1, 0, Start, chatter),
+            (1, 0, Cause::Timer, chatter),
+            (0, 0, Message(0), &[Become(1)]),
+            (0, 1, Message(0), &[Become(2), Deed::Arm]),
+            (0, 2, Cause::Timer, &[Become(last)]),
+        ];
+        let swarm =
+            Swarm { length: 200, chance: |_, _, _| 100, leads: |_| false, costly: &["GOOD"] };
+        let spec = spec(table(&rows), CALM).swarm(swarm);
+        let (_, violated) =
+            spec.roam(RandomWalk { steps: 2_000, seed: 1, threads: 1 }, &mut |_| ());
+        violated.map(|(_, trace)| (trace.steps.len(), spec.replay(&trace).unwrap().violated))
+    };
+    assert_eq!([walk(9), walk(3)], [Some((3, vec!["GOOD"])), None]);
 }
 
 #[test]

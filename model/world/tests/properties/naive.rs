@@ -58,6 +58,8 @@ impl System {
                 Deed::SendTo(_)
                 | Deed::SendAfterFirstWrite
                 | Deed::Ask
+                | Deed::Note
+                | Deed::BecomeIfNoted(_)
                 | Deed::Remember(_)
                 | Deed::Panic => {
                     unreachable!()

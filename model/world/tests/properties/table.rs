@@ -36,6 +36,9 @@ pub(crate) enum Deed {
     Panic,
     /// Stores the current time. If the flag is set, it goes into the field that `rebase` adjusts.
     Remember(bool),
+    /// Sets a flag that `tidy` erases.
+    Note,
+    BecomeIfNoted(u8),
 }
 
 /// The reactions by node, state and cause. When a node starts, its state is read from its disk.
@@ -58,6 +61,7 @@ pub(crate) struct Follower {
     written: IoNumber,
     /// A time that `rebase` wrongly leaves unchanged, and a time that it adjusts.
     times: [Tick; 2],
+    is_noted: bool,
 }
 
 impl std::fmt::Debug for Follower {
@@ -72,6 +76,10 @@ impl Follower {
         for &deed in self.table.rules.get(&(self.id, self.state, cause)).into_iter().flatten() {
             match deed {
                 Deed::Become(state) => self.state = state,
+                Deed::Note => self.is_noted = true,
+                Deed::BecomeIfNoted(state) => {
+                    self.state = if self.is_noted { state } else { self.state }
+                }
                 Deed::Write(write) => {
                     self.written.0 += 1;
                     out.push(Effect::Write { io: self.written, write });
@@ -117,7 +125,8 @@ impl Machine for Follower {
         out: &mut Effects<Self>,
     ) -> Self {
         let (table, written, times) = (table.clone(), IoNumber::NONE, [Tick(0); 2]);
-        let mut machine = Self { table, id: *id, state: disk.durable, written, times };
+        let mut machine =
+            Self { table, id: *id, state: disk.durable, written, times, is_noted: false };
         machine.react(Cause::Start, now, out);
         machine
     }
@@ -200,6 +209,10 @@ impl Protocol for Table {
             *cause == Cause::Message(*message) && (may_crash || reachable.contains(state))
         });
         Concern::acts_or_spent(acts && self.forgets_wrongly != Some(*message))
+    }
+
+    fn tidy(&self, node: &mut Node<Self>) {
+        node.machine.is_noted = false;
     }
 
     fn forgets_waiting(&self) -> bool {

@@ -147,7 +147,7 @@ pub(super) struct ChangedLines {
 impl ChangedLines {
     /// Finds out whether these models run the changed lines. Returns `None` if there is no change to ask about.
     pub(super) fn judge(&self, models: &[&dyn Listed]) -> Option<Outcome> {
-        if self.skip_changed_lines || self.since.is_none() && !is_built_in_a_checkout() {
+        if self.skip_changed_lines || self.since.is_none() && !super::is_built_in_a_checkout() {
             return None;
         }
         let unknown = |error| {
@@ -176,11 +176,4 @@ impl ChangedLines {
         )?;
         Ok(Some(Outcome::Unreached(text)))
     }
-}
-
-/// Returns whether this program lies where cargo has built it, and runs within a checkout that has a history.
-fn is_built_in_a_checkout() -> bool {
-    std::env::current_exe().is_ok_and(|it| it.with_file_name(".cargo-lock").exists())
-        && workspace_root().is_ok_and(|it| it.join(".git").exists())
-        && !env!("CARGO_PKG_VERSION").ends_with("+mutants")
 }

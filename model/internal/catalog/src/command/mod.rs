@@ -4,8 +4,10 @@ mod coverage;
 mod generated;
 mod mutants;
 mod quorum;
+mod refinement;
 
 use crate::models;
+use crate::mutation::workspace_root;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use coverage::ChangedLines;
@@ -101,13 +103,23 @@ fn catalog() -> Catalog {
     // In a checkout, users start this program through the alias `cargo model`. Elsewhere they use
     // its installed name.
     let is_ours = std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
-    Catalog::new()
+    models::families()
+        .into_iter()
+        .fold(Catalog::new(), Catalog::with_family)
         .invocation(if is_ours { "cargo model" } else { "model" })
         .of_a_server()
+        .with_further(refinement::checks())
         .pinned_in(ringleader_database_models::pins::FILE)
         .with_tier(Tier::Quick, models::quick())
         .with_tier(Tier::Standard, models::standard())
         .with_tier(Tier::Deep, models::deep())
+}
+
+/// Returns whether this program lies where cargo has built it, and runs within a checkout that has a history.
+fn is_built_in_a_checkout() -> bool {
+    std::env::current_exe().is_ok_and(|it| it.with_file_name(".cargo-lock").exists())
+        && workspace_root().is_ok_and(|it| it.join(".git").exists())
+        && !env!("CARGO_PKG_VERSION").ends_with("+mutants")
 }
 
 /// Makes the allocator use huge pages, on which a search runs up to a third faster because it

@@ -14,6 +14,7 @@ pub mod group;
 pub mod history;
 pub mod quorum;
 pub(crate) mod served_split;
+mod variants;
 mod wording;
 
 pub use entry::Entry;

@@ -49,6 +49,31 @@ fn arguments_that_cannot_be_used_are_named() {
 }
 
 #[test]
+fn any_combination_of_features_is_a_model_that_says_what_it_left_out() {
+    let checked = document(&["raft+crashes+transfers+no-op+log-replicas", "--commands", "0"], 0);
+    assert_eq!(
+        checked["models"][0]["name"],
+        "raft+no-op+transfers+log-replicas+crashes@commands=0"
+    );
+    let never = checked["never_occurred"]["election"].as_array().unwrap();
+    assert!(
+        never.contains(&json!("SnapshotPart")) && !never.contains(&json!("Append")),
+        "{never:?}"
+    );
+    check(&["check", "raft+magic"], 2, "raft has no feature \"magic\"; it has pipelining, ");
+}
+
+#[test]
+fn walks_are_repeatable_and_never_say_that_a_property_holds() {
+    let walk = |threads| {
+        document(&["election-walks", "--set", "rounds=3", "--threads", threads], 0)["models"][0]
+            .take()
+    };
+    let (one, two) = (walk("1"), walk("2"));
+    assert_eq!((&one["verdict"], &one["transitions"]), (&json!("sampled"), &two["transitions"]));
+}
+
+#[test]
 fn an_unknown_protocol_or_bound_gets_a_list_of_those_that_exist() {
     check(
         &["check", "--protocol", "paxos"],

@@ -53,7 +53,7 @@ fn small_models_hold_with_the_pinned_counts() {
 #[test]
 fn the_quick_tier_stays_quick() {
     let states: usize = models::quick().iter().map(|it| it.pinned()).sum();
-    assert!((4_000_000..11_000_000).contains(&states), "{states} states in the quick tier");
+    assert!((4_000_000..16_000_000).contains(&states), "{states} states in the quick tier");
 }
 
 /// Explores without stateright, comparing whole states instead of fingerprints.

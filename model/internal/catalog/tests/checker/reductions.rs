@@ -176,15 +176,7 @@ fn compare_reduced(
 #[ignore = "slow"]
 fn doomed_nodes_reach_the_same_states_of_the_machines() {
     let models = [catalog::quick(), ladder::quick()].into_iter().flatten().collect::<Vec<_>>();
-    for name in [
-        "crash",
-        "conflicts",
-        "reads",
-        "change-crash",
-        "cut-r3-t2-c1-x1",
-        "r4-t2-c1-x1",
-        "replication",
-    ] {
+    for name in ["crash", "conflicts", "reads", "cut-r3-t2-c1-x1", "r4-t2-c1-x1", "replication"] {
         compare_reduced(name, model(&models, name), Reduction::DoomedNode, machine);
     }
 }
@@ -192,9 +184,7 @@ fn doomed_nodes_reach_the_same_states_of_the_machines() {
 #[test]
 #[ignore = "slow"]
 fn eager_sends_reach_the_same_replicas() {
-    for name in
-        ["crash", "reads", "pipelining", "shrink", "pull", "wiped", "evidence", "change-read"]
-    {
+    for name in ["crash", "reads", "pipelining", "shrink", "pull", "wiped", "evidence"] {
         compare_reduced(name, model(&catalog::quick(), name), Reduction::EagerSends, replica);
     }
 }

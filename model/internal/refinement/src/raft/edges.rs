@@ -7,7 +7,8 @@ use crate::search::{Finite, Subject, explore_within};
 use anyhow::Result;
 use ringleader_catalog::protocols::Entry;
 use ringleader_catalog::protocols::group::GroupProtocol;
-use ringleader_catalog::protocols::group::catalog::{self, ladder};
+use ringleader_catalog::protocols::group::catalog::{self, features, ladder};
+use ringleader_catalog::protocols::group::describe::describe_step;
 use ringleader_database_models::production::Observed;
 use ringleader_engine::Model;
 use ringleader_engine::check::Listed;
@@ -24,6 +25,9 @@ pub(crate) enum RaftModel {
 /// model has few edges per state.
 pub(crate) const SERVER_OPTIONS_FACTOR: usize = 2;
 
+/// The generated models are many, so their limit on states is lower by this factor.
+const GENERATED_DIVISOR: usize = 10;
+
 /// The typical ratio of a model's unreduced number of states to its pinned number. A refinement
 /// check needs every edge, so it explores a model without reductions.
 const REDUCTION_TYPICAL: usize = 4;
@@ -38,7 +42,10 @@ pub(crate) fn models(states_max: usize) -> Vec<(&'static str, RaftModel)> {
         !it.spec().properties().iter().any(|name| name.starts_with("PROGRESS"))
             && it.world().protocol().mortal == 0
     };
-    let tiers = [catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()];
+    let mut generated = features::proved();
+    generated.retain(|it| it.pinned <= states_max / GENERATED_DIVISOR);
+    let tiers =
+        [generated, catalog::quick(), ladder::quick(), catalog::standard(), ladder::standard()];
     let is_small = |states: usize| (1..=states_max).contains(&states);
     let size = |it: &Entry| it.pinned * if it.is_reduced() { REDUCTION_TYPICAL } else { 1 };
     let of_checker = tiers.into_iter().flatten().filter(|it| is_small(size(it)) && is_covered(it));
@@ -99,7 +106,7 @@ impl Subject for Edges {
     fn describe(&self, (state, _): &Self::State, action: &Action) -> String {
         let node_events = self.world.node_events(state, action).into_iter();
         node_events
-            .map(|(id, it)| node::describe(self.world.protocol(), id, &it))
+            .map(|(id, it)| describe_step(self.world.protocol(), id, &it))
             .collect::<Vec<_>>()
             .join("; ")
     }

@@ -4,10 +4,9 @@
 use super::mapping::{Event, Mapping, Memory, Run};
 use anyhow::Result;
 use ringleader_catalog::protocols::group::GroupProtocol;
-use ringleader_core::ids::{LogEnd, ReplicaId};
+use ringleader_core::ids::LogEnd;
 use ringleader_core::machine::Input;
 use ringleader_world::node::{Call, Fsync, Node, NodeEvent, Outbox};
-use ringleader_world::protocol::Protocol;
 
 pub(super) fn mapping_for(protocol: &GroupProtocol) -> Mapping {
     Mapping::new(protocol.replicas, protocol.first_voters(), LogEnd::default())
@@ -37,27 +36,4 @@ pub(super) fn step(
     }
     turn.finish(&outbox.sends)?;
     Ok((after, outbox))
-}
-
-pub(super) fn describe(
-    protocol: &GroupProtocol,
-    id: ReplicaId,
-    node_event: &NodeEvent<GroupProtocol>,
-) -> String {
-    let what = match node_event {
-        NodeEvent::Deliver { from, message } => {
-            format!("from {}: {}", from.0, protocol.describe_message(message))
-        }
-        NodeEvent::Persist => "its oldest write becomes durable".to_owned(),
-        NodeEvent::Crash => "crashes and restarts".to_owned(),
-        NodeEvent::Pass(_) => "time passes".to_owned(),
-        NodeEvent::Pause => "is paused".to_owned(),
-        NodeEvent::Cut(_) => "loses links".to_owned(),
-        NodeEvent::Stop => "stops for good".to_owned(),
-        NodeEvent::RunAhead => "its clock runs ahead".to_owned(),
-        NodeEvent::Chore(chore) => protocol.describe_chore(*chore),
-        NodeEvent::Fire(timer) => protocol.describe_timer(*timer),
-        NodeEvent::Request { request, .. } => protocol.describe_request(request),
-    };
-    format!("replica {}: {what}", id.0)
 }

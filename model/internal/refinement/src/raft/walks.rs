@@ -7,8 +7,9 @@ use super::node;
 use crate::report::Finding;
 use crate::search::{Subject, walk};
 use anyhow::Result;
+use ringleader_catalog::protocols::group::describe::describe_step;
 use ringleader_catalog::protocols::group::{
-    AfterLoss, Clients, Ghost, GroupProtocol, Members, Timed,
+    AfterLoss, Clients, Ghost, GroupProtocol, Hosts, Members, Timed,
 };
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Change, Drift, Lease, Message, Request, Timer, Timing, Trim,
@@ -113,6 +114,9 @@ fn draw_protocol(random: &mut Random) -> GroupProtocol {
         retries: 0,
         clients: Clients::Unrelated,
         hearsay: false,
+        hosts: Hosts::PLAIN,
+        finds_traps: false,
+        is_generated: false,
     }
 }
 
@@ -192,7 +196,7 @@ impl Subject for Walker {
     }
 
     fn describe(&self, _: &Cluster, step: &Step) -> String {
-        let each = step.node_events.iter().map(|(id, it)| node::describe(&self.protocol, *id, it));
+        let each = step.node_events.iter().map(|(id, it)| describe_step(&self.protocol, *id, it));
         each.collect::<Vec<_>>().join("; ")
     }
 

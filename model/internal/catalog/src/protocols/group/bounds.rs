@@ -33,7 +33,11 @@ impl Chosen for GroupProtocol {
         let mut chosen = self.clone();
         // The number of replicas is fixed in models with membership changes, log replicas or cut
         // links, because those refer to particular replicas.
-        if self.members == Members::FIXED && self.log_replicas == 0 && !self.time.cuts {
+        if self.members.plan.is_empty()
+            && self.members.outside == 0
+            && self.log_replicas == 0
+            && !self.time.cuts
+        {
             let least = if self.time.in_turn || self.mortal != 0 { 2 } else { 1 };
             let most = u8::try_from(NODES_MAX).unwrap_or(u8::MAX);
             chosen.replicas = parameters.get("replicas", self.replicas, least..=most);
@@ -117,6 +121,9 @@ impl Bounded for GroupProtocol {
             clients,
             // This is a reduction, not a restriction: it excludes no execution.
             hearsay: _,
+            hosts: _,
+            finds_traps: _,
+            is_generated,
         } = *self;
         let Timed {
             timing: rules,
@@ -135,7 +142,7 @@ impl Bounded for GroupProtocol {
         let mut all = applicable(&[
             (in_turn && !cuts, "fixed order of leaders"),
             (in_turn && cuts, "fixed first leader"),
-            (in_turn, "each request goes to one term's leader"),
+            (in_turn && !is_generated, "each request goes to one term's leader"),
             (cuts, "links fail only under the first leader"),
             (cuts && replicas > 3, "links fail only among 3 replicas"),
             (requests == 0, "fixed membership"),
@@ -147,7 +154,10 @@ impl Bounded for GroupProtocol {
             (trim == Trim::Never, "no snapshots"),
             (at_election == AtElection::Wait, "no leader no-op"),
             (!heartbeats && rounds == 0, "no heartbeats"),
-            (rules.lease.is_some(), &format!("{} per term", count(rounds, "lease renewal"))),
+            (
+                rules.lease.is_some() && rounds != u64::MAX,
+                &format!("{} per term", count(rounds, "lease renewal")),
+            ),
             (polls != u64::MAX, &format!("{} per term", count(polls, "pre-vote"))),
             (transfers > 0, &count(transfers, "leadership transfer")),
             (inflight_entries_max == 1, "no pipelining"),

@@ -3,8 +3,9 @@
 use super::{Event, GroupProtocol};
 use crate::protocols::history::Moment;
 use ringleader_core::group::{self, Answer, Message, Payload};
-use ringleader_core::ids::{LogEnd, LogIndex, Tick};
-use ringleader_world::node::Node;
+use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Tick};
+use ringleader_world::node::{Node, NodeEvent};
+use ringleader_world::protocol::Protocol;
 use std::fmt::{Debug, Display};
 
 pub(super) fn describe_entry<C: Display>(entry: &group::Entry<C>) -> String {
@@ -95,6 +96,7 @@ pub(super) fn describe_event(event: &Event) -> Option<String> {
             Some(value) => format!("ANSWER eventual read: {value}"),
             None => "ANSWER eventual read: nothing".to_owned(),
         }),
+        Event::GaveUp(id) => Some(format!("no longer keeps what replica {} needs", id.0)),
         Event::Committed(start, entries) => {
             Some(format!("COMMIT up to {}", start.0 + entries.len() as u64))
         }
@@ -137,4 +139,29 @@ pub(super) fn describe_node(node: &Node<GroupProtocol>) -> String {
         entries.join(" "),
         machine.commit().0
     )
+}
+
+/// Describes an event at a replica in one line.
+#[must_use]
+pub fn describe_step(
+    protocol: &GroupProtocol,
+    id: ReplicaId,
+    node_event: &NodeEvent<GroupProtocol>,
+) -> String {
+    let what = match node_event {
+        NodeEvent::Deliver { from, message } => {
+            format!("from {}: {}", from.0, protocol.describe_message(message))
+        }
+        NodeEvent::Persist => "its oldest write becomes durable".to_owned(),
+        NodeEvent::Crash => "crashes and restarts".to_owned(),
+        NodeEvent::Pass(_) => "time passes".to_owned(),
+        NodeEvent::Pause => "is paused".to_owned(),
+        NodeEvent::Cut(_) => "loses links".to_owned(),
+        NodeEvent::Stop => "stops for good".to_owned(),
+        NodeEvent::RunAhead => "its clock runs ahead".to_owned(),
+        NodeEvent::Chore(chore) => protocol.describe_chore(*chore),
+        NodeEvent::Fire(timer) => protocol.describe_timer(*timer),
+        NodeEvent::Request { request, .. } => protocol.describe_request(request),
+    };
+    format!("replica {}: {what}", id.0)
 }

@@ -9,9 +9,9 @@ use super::{GroupProtocol, always, sometimes, unbroken};
 use crate::protocols::history::Value;
 use ringleader_core::group::{Group, Message, Request, Timing};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
-use ringleader_core::quorum::Quorum;
+use ringleader_core::quorum::{Quorum, ReplicaSet};
 use ringleader_world::clock::Clocks;
-use ringleader_world::node::{Node, Outbox};
+use ringleader_world::node::{Node, NodeEvent, Outbox};
 use ringleader_world::protocol::{Property, Snapshot};
 use ringleader_world::{State, World};
 
@@ -85,13 +85,15 @@ pub(super) fn may_beat(protocol: &GroupProtocol, machine: &Group<Value>) -> bool
         timing.lease.is_some() && !machine.has_open_round() && machine.rounds() < rounds;
     let starts_a_round = starts_a_round && is_its_turn(protocol, machine, 1);
     let goes_on = !clocks.is_prompt() || machine.term().0 < protocol.terms;
-    protocol.heartbeats && goes_on || starts_a_round
+    // Under a lease, every heartbeat starts a round unless one is open.
+    let only_repeats = timing.lease.is_none() || machine.has_open_round();
+    protocol.heartbeats && goes_on && only_repeats || starts_a_round
 }
 
 /// Returns whether this leader may receive a request that a fixed order of leaders assigns to
 /// `term`. Always true if the order is not fixed.
 pub(super) fn is_its_turn(protocol: &GroupProtocol, machine: &Group<Value>, term: u8) -> bool {
-    !protocol.time.in_turn || machine.term().0 == u64::from(term)
+    !protocol.time.in_turn || protocol.is_generated || machine.term().0 == u64::from(term)
 }
 
 /// Returns whether the bounds allow a replica to start a campaign or a pre-vote.
@@ -126,8 +128,13 @@ pub(super) fn may_end_a_poll(
         && (may_crash || may_campaign(protocol, to))
 }
 
-/// Returns the eventual reads that clients may send to this node and, if it is a leader, a
-/// leadership transfer to each of its peers.
+/// Returns whether even a repeated answer changes a leader. Check-quorum notes an answer that makes no quorum by itself.
+pub(super) fn counts_answers(protocol: &GroupProtocol) -> bool {
+    protocol.time.timing.quorum_timeout.is_some()
+        && (protocol.replicas > 3 || protocol.members.outside > 0)
+}
+
+/// Returns the eventual reads and the leadership transfers that may be requested of this node.
 pub(super) fn requests(
     protocol: &GroupProtocol,
     (peeks, transfers): (u8, u8),
@@ -138,11 +145,14 @@ pub(super) fn requests(
     if peeks < protocol.time.peeks {
         requests.push((RequestId(FIRST_PEEK + u64::from(peeks)), Request::ReadEventual));
     }
-    let may_transfer = machine.is_leader() && machine.gives_way_to().is_none();
+    let is_careless = protocol.hosts.is_careless;
+    let may_transfer = is_careless || machine.gives_way_to().is_none();
     // The peer campaigns in the next term, which must be within the bounds.
     if may_transfer && transfers < protocol.time.transfers && machine.term().0 < protocol.terms {
         let id = RequestId(FIRST_TRANSFER + u64::from(transfers));
-        let others = machine.voters().iter().filter(|&to| to != node.id);
+        let is_target =
+            |&to: &ReplicaId| is_careless || to != node.id && machine.voters().contains(to);
+        let others = ReplicaSet::first(protocol.replicas).iter().filter(is_target);
         requests.extend(others.map(|to| (id, Request::Transfer { to })));
     }
     requests
@@ -153,20 +163,37 @@ pub(super) fn is_peek(id: RequestId) -> bool {
     (FIRST_PEEK..FIRST_TRANSFER).contains(&id.0)
 }
 
-/// Checks a step for two violations: a campaign without a pre-vote, and a write accepted during a
-/// leadership transfer.
-pub(super) fn watch(
+/// Checks `PREVOTE-2`: a campaign follows a pre-vote, unless a leader asked for it or nobody else has a vote.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other event is a reason to campaign")]
+pub(super) fn watch_campaign(
     protocol: &GroupProtocol,
+    (before, after): (&Group<Value>, &Group<Value>),
+    event: &NodeEvent<GroupProtocol>,
+    out: &mut Outbox<GroupProtocol>,
+) {
+    let campaigns = after.term() > before.term() && after.vote() == Some(after.id());
+    let is_alone =
+        Quorum::Election.is_met(ReplicaSet::default().with(before.id()), before.voters());
+    let has_reason = match event {
+        NodeEvent::Deliver { message: Message::TakeOver { .. }, .. } => true,
+        NodeEvent::Deliver { message: Message::PreVote { poll, .. }, from } => {
+            before.awaits_agreement(*from, *poll)
+        }
+        NodeEvent::Deliver { message: Message::Refused { log_end, .. }, .. } => {
+            before.is_asking() && *log_end > before.log().end()
+        }
+        _ => is_alone,
+    };
+    if campaigns && protocol.time.timing.evidence.is_some() && !has_reason {
+        out.violate("PREVOTE-2: a campaign that no leader asked for begins with a poll");
+    }
+}
+
+/// Checks that a step of a leader which gives way appends nothing.
+pub(super) fn watch(
     (before, after): (&Group<Value>, &Group<Value>),
     out: &mut Outbox<GroupProtocol>,
 ) {
-    let Timed { timing, transfers, .. } = protocol.time;
-    let campaigns = after.is_candidate() && after.term() > before.term();
-    // In a leadership transfer, a campaign may begin without a pre-vote, so check only models
-    // without transfers.
-    if campaigns && timing.evidence.is_some() && transfers == 0 && !before.is_asking() {
-        out.violate("PREVOTE-2: a campaign that no leader asked for begins with a poll");
-    }
     let gave_way = before.gives_way_to().is_some();
     // The step that aborts a transfer may append an entry, to promote a learner whose promotion the
     // transfer had delayed.

@@ -1,11 +1,14 @@
 //! Membership changes in the Raft models: the changes that any leader may be asked for, and the
 //! properties that must hold meanwhile.
 
+use super::requests::is_refused;
 use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
 use crate::protocols::entry::Purpose;
 use crate::protocols::history::Value;
-use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
-use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
+use ringleader_core::group::{
+    Change, Group, Log, Membership, Message, Payload, Request, invariant,
+};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_world::node::Node;
@@ -62,7 +65,7 @@ pub(super) fn requests(
 ) -> Vec<(RequestId, Request<Value>)> {
     let Members { plan, in_order, requests, .. } = protocol.members;
     let machine = &node.machine;
-    if ghost.changes >= requests || !machine.is_leader() {
+    if ghost.changes >= requests {
         return Vec::new();
     }
     let id = RequestId(FIRST_CHANGE + u64::from(ghost.changes));
@@ -72,23 +75,28 @@ pub(super) fn requests(
         let mut earlier = (1..=log.last().0).filter_map(|index| log.members_at(LogIndex(index)));
         matches!(*change, Change::Add(id) if earlier.any(|(_, it)| it.voters.contains(id)))
     };
+    let is_careless = protocol.hosts.is_careless;
     let is_due = |change: &&Change| {
-        change.applied_to(machine.members()).is_some() && !reuses_an_id(change)
+        (is_careless || change.applied_to(machine.members()).is_some()) && !reuses_an_id(change)
             || machine.learner().is_some_and(|learner| **change == Change::Remove(learner))
     };
     let due = plan.iter().filter(is_due).take(if in_order { 1 } else { plan.len() });
-    let is_taken = |change: &&Change| {
-        let (mut after, mut effects) = (machine.clone(), Effects::new());
-        let request = Request::Change(**change);
-        after.step(Tick(0), Input::Request { id, request }, &mut effects);
-        !matches!(effects.as_slice(), [Effect::Answer { .. }])
-    };
-    due.filter(is_taken).map(|change| (id, Request::Change(*change))).collect()
+    let mut requests: Vec<_> = due.map(|change| (id, Request::Change(*change))).collect();
+    // A repeated add only replaces the request that waits for it.
+    let is_repeated = |it: &Request<Value>| matches!(*it, Request::Change(Change::Add(id) | Change::AddLog(id)) if machine.learner() == Some(id));
+    requests.retain(|(id, it)| is_careless || !is_repeated(it) && !is_refused(node, *id, it));
+    requests
 }
 
-/// Returns whether a commit quorum of this configuration durably holds every committed entry.
+/// Returns whether a commit quorum of this configuration durably holds every committed entry. A replica whose disk is
+/// wiped counts, because it may have been part of that quorum.
 fn holds_committed(it: &Snapshot<'_, GroupProtocol>, members: Membership) -> bool {
-    let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
+    let mut whole = Log::default();
+    it.ghost.committed.iter().for_each(|it| whole.append(it.entry.clone()));
+    let log = |id: ReplicaId| {
+        let node = it.nodes[usize::from(id.0)];
+        if node.host.storage.is_wiped() { &whole } else { &node.disk.log }
+    };
     invariant::committed_are_durable(&it.ghost.committed, members.voters, log)
 }
 
@@ -105,7 +113,8 @@ pub(super) fn current_leader<'a>(
 /// Checks `MEMBER-3`: a replica that has been removed from the configuration of `ours`, and lacks
 /// the entry that removed it, cannot win an election. `ours` must ignore its vote request entirely.
 fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
-    let removed = !ours.voters().contains(theirs.id) && theirs.machine.may_campaign();
+    let is_known = ours.voters().contains(theirs.id) || ours.progress(theirs.id).is_some();
+    let removed = !is_known && theirs.machine.may_campaign();
     let lacks = theirs.machine.members_index() < ours.members_index();
     if !removed || !lacks || theirs.machine.log().end() >= ours.log().end() {
         return true;
@@ -116,6 +125,16 @@ fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
     let (mut after, mut effects) = (ours.clone(), Effects::new());
     after.step(Tick(0), Input::Receive { from: theirs.id, message }, &mut effects);
     after == *ours && effects.as_slice().is_empty()
+}
+
+/// Checks `MEMBER-6`: up to its commit index, a replica has the configuration of the committed entries.
+fn knows_committed_members(it: &Snapshot<'_, GroupProtocol>, machine: &Group<Value>) -> bool {
+    let entries = (1..=machine.commit().0).map(LogIndex).zip(&it.ghost.committed);
+    let committed = entries.filter_map(|(index, it)| {
+        if let Payload::Members(members) = it.entry.payload { Some((index, members)) } else { None }
+    });
+    let first = (LogIndex::ZERO, machine.first_members());
+    committed.last().unwrap_or(first) == machine.log().members_at(machine.commit()).unwrap_or(first)
 }
 
 /// Checks `MEMBER-5`: removing the learner cancels its addition at once, without help from any
@@ -149,6 +168,9 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
                 .all(|ours| it.nodes.iter().all(|theirs| is_not_disturbed(&ours.machine, theirs)))
         }),
         always("MEMBER-4", |_, it| unbroken(it, |name| name.starts_with("MEMBER-4"))),
+        always("MEMBER-6", |_, it| {
+            it.nodes.iter().all(|node| knows_committed_members(it, &node.machine))
+        }),
     ];
     let plan = protocol.members.plan;
     if plan.iter().any(|it| matches!(*it, Change::Add(id) if plan.contains(&Change::Remove(id)))) {
@@ -208,53 +230,6 @@ pub(super) const CHANGES_COMPETE: Purpose<GroupProtocol> =
                 terms.is_some_and(|(own, other)| own < other && other < first.term())
                     && rival.log().term_at(first.members_index()) != change_of(first)
             })
-        })
-    });
-
-/// A leader has appended a removal, but no replica holds the entry any more. All replicas are still
-/// in the first term, so the entry was lost in a crash and not replaced by a later leader.
-pub(super) const CHANGE_IS_LOST: Purpose<GroupProtocol> =
-    ("a crash lost a configuration", |_, it| {
-        let lacks_it = |group: &Group<Value>| {
-            group.term() <= Term(1) && group.members_index() == LogIndex::ZERO
-        };
-        it.ghost.changes > 0 && it.nodes.iter().all(|node| lacks_it(&node.machine))
-    });
-
-/// A deposed leader still waits for confirmations of a read, while its successor has changed the members.
-pub(super) const READ_SPANS_A_CHANGE: Purpose<GroupProtocol> =
-    ("a read spans an election and a change", |_, it| {
-        let groups = || it.nodes.iter().map(|node| &node.machine);
-        groups().filter(|group| group.has_open_round()).any(|reader| {
-            groups().any(|it| {
-                it.is_leader() && it.term() > reader.term() && it.voters() != reader.voters()
-            })
-        })
-    });
-
-/// A leader transfers its leadership while its latest configuration is not committed.
-pub(super) const TRANSFER_SPANS_A_CHANGE: Purpose<GroupProtocol> =
-    ("a transfer spans a change", |_, it| {
-        let mut groups = it.nodes.iter().map(|node| &node.machine);
-        groups.any(|it| it.gives_way_to().is_some() && it.members_index() > it.commit())
-    });
-
-/// A leader that has committed in its own term is transferring its leadership, and no change has
-/// been requested yet. The transfer is then the only reason for it to refuse a change.
-pub(super) const CHANGE_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
-    ("only a transfer holds a change back", |_, it| {
-        let is_ready = |it: &Group<Value>| it.log().term_at(it.commit()) == Some(it.term());
-        let mut groups = it.nodes.iter().map(|node| &node.machine);
-        it.ghost.changes == 0 && groups.any(|it| it.gives_way_to().is_some() && is_ready(it))
-    });
-
-/// A learner has caught up with a leader that transfers its leadership.
-pub(super) const PROMOTION_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
-    ("a transfer holds a promotion back", |_, it| {
-        it.nodes.iter().map(|node| &node.machine).any(|leader| {
-            let learner = leader.learner().and_then(|learner| leader.progress(learner));
-            leader.gives_way_to().is_some()
-                && learner.is_some_and(|it| it.matched == leader.log().last())
         })
     });
 

@@ -3,13 +3,17 @@
 pub mod catalog;
 
 mod bounds;
-pub(crate) mod describe;
+mod calm;
+pub mod describe;
+mod host;
+mod learners;
 mod leases;
 mod log_replicas;
 mod membership;
 mod properties;
 pub(crate) mod relevance;
 mod repair;
+mod requests;
 mod session_tokens;
 mod sessions;
 mod snapshot_sender;
@@ -17,6 +21,7 @@ mod snapshots;
 mod triggers;
 mod votes;
 
+pub use host::{Host, Hosts};
 pub use leases::Timed;
 pub(crate) use leases::{a_majority_is_led, could_be_led};
 pub use membership::Members;
@@ -26,25 +31,25 @@ pub use repair::AfterLoss;
 pub use session_tokens::{Clients, Seen};
 
 use crate::protocols::history::{History, Moment, Value};
+use crate::protocols::variants::variants;
 use describe::{describe_event, describe_message, describe_node};
 use properties::unbroken;
 use ringleader_core::group::{
     AnnounceCommit, Answer, Ask, AtElection, Change, Config, Group, Log, Message, Payload, Rename,
     Request, Timer, Told, Trim, invariant,
 };
-use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_world::clock::Clocks;
-use ringleader_world::node::{MARK_LOST_WRITE, Node, Outbox};
-use ringleader_world::protocol::{Concern, Property, Protocol, always, sometimes};
+use ringleader_world::node::{MARK_LOST_WRITE, Node, NodeEvent, Outbox};
+use ringleader_world::protocol::{Concern, Property, Protocol, Snapshot, always, sometimes};
 
-/// The first request id for reads. The ids of writes start at 1.
-const FIRST_READ: u64 = 100;
 /// The first leader in the models that cut links.
 const FIRST_LEADER: ReplicaId = ReplicaId(0);
 
 /// A bounded model of one Raft group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 pub struct GroupProtocol {
     /// The number of replicas.
     pub replicas: u8,
@@ -91,20 +96,13 @@ pub struct GroupProtocol {
     /// Whether [`Message::NewerTerm`] is an implicit message, delivered by the step *hear*. False
     /// only in worlds that do not garbage-collect obsolete messages.
     pub hearsay: bool,
-}
-
-/// The state that a node's host keeps outside the Raft machine.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Host {
-    /// The pending writes, each of which completes when its entry is applied.
-    writes: Vec<(RequestId, LogIndex)>,
-    /// Reads that wait for an index to be applied.
-    reads: Vec<(RequestId, LogIndex)>,
-    /// The last entry applied.
-    applied: LogIndex,
-    /// The state machine's storage, which is modeled only where logs may be incomplete.
-    storage: snapshots::Storage,
-    snapshot_transfer: repair::SnapshotTransfer,
+    /// What the hosts do besides serving their machines.
+    pub hosts: Hosts,
+    /// Whether the group must recover from every state (`PROGRESS-7`).
+    pub finds_traps: bool,
+    /// Whether a program chose these options. Any leader may then get any request, and the model need only show that
+    /// its features act, because nobody has worked out which other situations its bounds allow.
+    pub is_generated: bool,
 }
 
 /// An event that a step reports for the history.
@@ -139,6 +137,8 @@ pub enum Event {
         /// Whether the request was to expire the session.
         expire: bool,
     },
+    /// A host told its machine that it no longer keeps what this replica needs.
+    GaveUp(ReplicaId),
     /// A leader answered a request itself, without involving the state machine.
     Ended(RequestId, Answer),
 }
@@ -230,6 +230,7 @@ impl Protocol for GroupProtocol {
             self.members.plan.iter().any(changes)
                 || !self.first_voters().contains(id)
                 || self.mortal & 1 << id.0 != 0
+                || self.hosts.gives_up
                 || leases::is_named(self, id)
         };
         let alike = || ReplicaSet::first(self.replicas).iter().filter(|&id| !is_named(id));
@@ -243,7 +244,7 @@ impl Protocol for GroupProtocol {
             id,
             voters: self.first_voters(),
             election_timeout: self.time.election_timeout,
-            heartbeat_interval: Tick(u64::from(self.time.clocks.is_prompt())),
+            heartbeat_interval: Tick(u64::from(self.time.election_timeout.0 > 0)),
             append_entries_max: self.append_entries_max,
             inflight_entries_max: self.inflight_entries_max,
             at_election: self.at_election,
@@ -259,27 +260,7 @@ impl Protocol for GroupProtocol {
     }
 
     fn on_ask(&self, node: &mut Node<Self>, ask: Ask<Value>, out: &mut Outbox<Self>) {
-        match ask {
-            Ask::AnswerFrom { id, index } => node.host.writes.push((id, index)),
-            Ask::Apply { upto } => apply(self, node, upto, out),
-            Ask::ReadReady { id, index } => {
-                node.host.reads.push((id, index));
-                answer_reads(node, out);
-            }
-            Ask::SendRange { to, term, prev, last, commit } => {
-                let append = |entries| (to, Message::Append { term, prev, entries, commit });
-                out.sends.extend(stored(node, prev, last).map(append));
-            }
-            Ask::SendPulled { to, term, prev, last, log_end } => {
-                let commit = last.index;
-                let pulled = |entries| Message::Pulled { term, prev, entries, log_end, commit };
-                out.sends.extend(stored(node, prev, last).map(|it| (to, pulled(it))));
-            }
-            Ask::SendSnapshot { to, term, mark, part } => {
-                snapshots::send(node, (to, term), (mark, part), out);
-            }
-            Ask::Stage { .. } | Ask::Install { .. } => snapshots::receive(node, ask),
-        }
+        host::serve(node, ask, out);
     }
 
     fn host_hears(
@@ -294,6 +275,12 @@ impl Protocol for GroupProtocol {
 
     fn on_answer(&self, id: RequestId, answer: Answer, out: &mut Outbox<Self>) {
         out.mark(3);
+        // No modeled client follows a redirect, so the answer must not tell what `tidy` erases.
+        let answer = if let Answer::NotLeader { .. } = answer {
+            Answer::NotLeader { leader: None }
+        } else {
+            answer
+        };
         out.events.push(Event::Ended(id, answer));
     }
 
@@ -308,7 +295,7 @@ impl Protocol for GroupProtocol {
         if self.cut_anywhere {
             add_prefixes(&mut out.sends);
         }
-        leases::watch(self, (before, after), out);
+        leases::watch((before, after), out);
         snapshot_sender::watch((before, after), out);
         if let Err(broken) = invariant::replica_is_sound(after) {
             out.violate(broken);
@@ -353,6 +340,34 @@ impl Protocol for GroupProtocol {
         if self.log_replicas != 0 && after.is_candidate() && after.log().end() > before.log().end()
         {
             out.mark(6);
+        }
+    }
+
+    fn after_event(
+        &self,
+        before: &Node<Self>,
+        event: &NodeEvent<Self>,
+        node: &mut Node<Self>,
+        out: &mut Outbox<Self>,
+    ) {
+        if *event == NodeEvent::Crash && before.host.storage.is_wiped() {
+            // A restart brings no disk back.
+            *node = before.clone();
+        }
+        requests::keep_books((before, event), node, out);
+        let machines = (&before.machine, &node.machine);
+        let has_restarted = *event == NodeEvent::Crash
+            || node.host.storage.is_wiped() != before.host.storage.is_wiped();
+        if has_restarted {
+            return;
+        }
+        if machines.1.term() < machines.0.term() || machines.1.commit() < machines.0.commit() {
+            out.violate("MACHINE: neither the term nor the commit index goes back");
+        }
+        leases::watch_campaign(self, machines, event, out);
+        snapshots::watch((before, event), node, out);
+        if *event != NodeEvent::Chore(snapshots::UNLIST) {
+            learners::watch(machines, out);
         }
     }
 
@@ -405,38 +420,24 @@ impl Protocol for GroupProtocol {
                 ghost.answered_uncommitted |= !committed;
             }
             // The operation stays open in the history, because it may or may not have taken effect.
-            Event::Ended(..) => {}
+            Event::Ended(..) | Event::GaveUp(_) => {}
         }
     }
 
     fn may_fire(&self, machine: &Group<Value>, timer: Timer) -> bool {
         match timer {
-            Timer::Election => !machine.is_leader() && leases::may_campaign(self, machine),
+            Timer::Election => {
+                !machine.is_leader()
+                    && leases::may_campaign(self, machine)
+                    && learners::may_time_out(self, machine)
+            }
             Timer::Heartbeat => machine.is_leader() && leases::may_beat(self, machine),
             Timer::Quorum | Timer::Transfer => machine.is_leader(),
         }
     }
 
     fn requests(&self, ghost: &Ghost, node: &Node<Self>) -> Vec<(RequestId, Request<Value>)> {
-        let mut requests = Vec::new();
-        if node.machine.is_leader() {
-            let first = ghost.commands + 1;
-            if first <= self.commands && leases::is_its_turn(self, &node.machine, first) {
-                requests.push((RequestId(u64::from(first)), Request::Write(first)));
-            }
-            for last in first + 1..=self.commands.min(ghost.commands + self.commands_together) {
-                let together = Request::WriteAll((first..=last).collect());
-                requests.push((RequestId(u64::from(first)), together));
-            }
-            if ghost.reads < self.reads && leases::is_its_turn(self, &node.machine, 1) {
-                requests.push((RequestId(FIRST_READ + u64::from(ghost.reads)), Request::Read));
-            }
-        }
-        requests.extend(membership::requests(self, ghost, node));
-        requests.extend(leases::requests(self, (ghost.peeks, ghost.transfers), node));
-        requests.extend(sessions::requests(self, ghost, node));
-        session_tokens::restrict(self.clients, &ghost.seen, &mut requests);
-        requests
+        requests::possible(self, ghost, node)
     }
 
     fn invoked(&self, id: RequestId, request: &Request<Value>) -> Vec<Event> {
@@ -480,7 +481,10 @@ impl Protocol for GroupProtocol {
             return concern;
         }
         let is_of_its_reign = to.machine.is_leader() && message.term() == to.machine.term();
-        if is_of_its_reign && self.members.may_return(from)
+        let is_part = matches!(message, Message::SnapshotPart { .. });
+        if is_of_its_reign && (self.members.may_return(from) || leases::counts_answers(self))
+            // A voter may get a snapshot while it also catches up from the log.
+            || is_part && self.hosts.gives_up && !self.is_outdated(message, (to, view), may_crash)
             || log_replicas::may_refuse_later(self, message, &to.machine)
             || leases::may_end_a_poll(self, message, &to.machine, may_crash)
         {
@@ -493,6 +497,15 @@ impl Protocol for GroupProtocol {
         relevance::receiver(from, message, &to, may_crash)
     }
 
+    fn is_outdated(
+        &self,
+        message: &Message<Value>,
+        (to, view): (&Node<Self>, &View),
+        may_crash: bool,
+    ) -> bool {
+        message.term() < view.lasting_term(&to.machine, may_crash)
+    }
+
     fn awaits(
         &self,
         (from, view): (&Node<Self>, &View),
@@ -503,7 +516,8 @@ impl Protocol for GroupProtocol {
         // A rejection normally becomes obsolete when its sender reaches a later term, but a sender
         // that can lose its disk may forget that term.
         matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
-            || self.members.may_return(to) && from.machine.is_leader()
+            || (self.members.may_return(to) || leases::counts_answers(self))
+                && from.machine.is_leader()
             || relevance::sender((&from.machine, view), message, to, may_crash)
     }
 
@@ -539,6 +553,11 @@ impl Protocol for GroupProtocol {
         if !votes::leader_matters(self) {
             node.machine.forget_leader();
         }
+    }
+
+    fn untidy(&self) -> Self {
+        // Setting any field of `time` makes the leader's id matter. Without prompt clocks, this one has no other effect.
+        Self { time: Timed { election_timeout: Tick(1), ..self.time }, ..self.clone() }
     }
 
     fn clocks(&self) -> Clocks {
@@ -611,7 +630,7 @@ impl Protocol for GroupProtocol {
     }
 
     fn has_hearsay(&self) -> bool {
-        true
+        self.hearsay
     }
 
     /// Returns the implicit form of [`Message::NewerTerm`], whose only effect is to tell its
@@ -644,7 +663,7 @@ impl Protocol for GroupProtocol {
     }
 
     fn has_chores(&self) -> bool {
-        self.trim == Trim::BelowEveryCheckpoint || self.mortal != 0
+        self.trim == Trim::BelowEveryCheckpoint || self.mortal != 0 || self.hosts.learners != 0
     }
 
     fn chores(&self, node: &Node<Self>) -> Vec<u8> {
@@ -666,6 +685,21 @@ impl Protocol for GroupProtocol {
     fn marks(&self) -> &'static [&'static str] {
         // The last mark is reachable only with a log replica.
         &MARKS[..MARKS.len() - usize::from(self.log_replicas == 0)]
+    }
+
+    fn inputs(&self) -> Vec<&'static str> {
+        [variants::<Message<Value>>(), variants::<Request<Value>>(), variants::<Timer>()].concat()
+    }
+
+    fn explain(&self, property: &str, state: &Snapshot<'_, Self>) -> Vec<String> {
+        if property == calm::NAME {
+            return calm::failure(self, &state.nodes, true).unwrap_or_default();
+        }
+        state
+            .nodes
+            .iter()
+            .filter_map(|it| Some(format!("replica {} violates {}", it.id.0, it.violation?)))
+            .collect()
     }
 
     fn describe_message(&self, message: &Message<Value>) -> String {
@@ -719,72 +753,4 @@ fn add_prefixes(sends: &mut Vec<(ReplicaId, Message<Value>)>) {
             }
         }
     }
-}
-
-/// Applies the committed entries up to `upto`, and answers the writes and reads that were waiting
-/// for them.
-fn apply(
-    protocol: &GroupProtocol,
-    node: &mut Node<GroupProtocol>,
-    upto: LogIndex,
-    out: &mut Outbox<GroupProtocol>,
-) {
-    let log = node.intended_disk().log;
-    if protocol.trim == Trim::BelowEveryCheckpoint || protocol.after_loss == AfterLoss::Repaired {
-        node.host.storage.apply(&log, (node.host.applied, upto));
-    }
-    node.host.applied = upto;
-    let writes = std::mem::take(&mut node.host.writes);
-    for (id, index) in writes {
-        if index > upto {
-            node.host.writes.push((id, index));
-            continue;
-        }
-        if let Some(Payload::Command(value)) = log.payload(index) {
-            out.events.push(Event::Answered(*value));
-        }
-        out.events.push(Event::Client(Moment::WriteReturned(id)));
-    }
-    answer_reads(node, out);
-    out.tell.push_back(Told::Applied(upto));
-}
-
-fn answer_reads(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
-    let applied = node.host.applied;
-    let (ready, waiting): (Vec<_>, Vec<_>) =
-        std::mem::take(&mut node.host.reads).into_iter().partition(|&(_, index)| index <= applied);
-    node.host.reads = waiting;
-    if ready.is_empty() {
-        return;
-    }
-    let log = node.intended_disk().log;
-    let value = (1..=applied.0).rev().find_map(|index| match log.payload(LogIndex(index)) {
-        Some(Payload::Command(value)) => Some(*value),
-        Some(Payload::NoOp | Payload::Members(_)) | None => None,
-    });
-    let leads = node.machine.is_leader();
-    let returned = |(id, _)| {
-        if leases::is_peek(id) {
-            Event::Peeked { value, leads }
-        } else {
-            Event::Client(Moment::ReadReturned(id, value))
-        }
-    };
-    out.events.extend(ready.into_iter().map(returned));
-}
-
-fn holds(log: &Log<Value>, end: LogEnd) -> bool {
-    log.term_at(end.index) == Some(end.term)
-}
-
-/// Returns the entries after `prev` up to `last`, or `None` unless the node's log contains both
-/// `prev` and `last`.
-fn stored(
-    node: &Node<GroupProtocol>,
-    prev: LogEnd,
-    last: LogEnd,
-) -> Option<Vec<ringleader_core::group::Entry<Value>>> {
-    let log = node.intended_disk().log;
-    let count = last.index.0 - prev.index.0;
-    (holds(&log, prev) && holds(&log, last)).then(|| log.entries_after(prev.index, count))
 }

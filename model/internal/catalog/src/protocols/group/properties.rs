@@ -1,13 +1,12 @@
 //! The safety properties of the Raft models, and the situations that each model must reach.
 
 use super::{
-    AfterLoss, Clients, GroupProtocol, View, leases, log_replicas, membership, repair,
-    session_tokens, sessions, snapshots,
+    AfterLoss, Clients, GroupProtocol, View, calm, learners, leases, log_replicas, membership,
+    repair, requests, session_tokens, sessions, snapshots,
 };
 use crate::protocols::history::Value;
 use ringleader_core::group::{Log, Trim, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
-use ringleader_core::quorum::ReplicaSet;
 use ringleader_world::node::Node;
 use ringleader_world::protocol::{Kind, Outlines, Property, Snapshot};
 
@@ -46,6 +45,7 @@ impl Outline {
 /// Returns the properties of a Raft model with these options.
 pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let mut properties = of_every_group();
+    properties.push(requests::property());
     if protocol.members.may_change() {
         properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
         properties.extend(membership::properties(protocol));
@@ -53,12 +53,15 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     if protocol.trim == Trim::BelowEveryCheckpoint {
         properties.extend(snapshots::properties(protocol));
     }
-    if protocol.mortal != 0 {
+    if protocol.mortal != 0 && !protocol.members.may_change() {
         properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
         properties.extend(snapshots::survival());
     }
     if protocol.after_loss == AfterLoss::Repaired {
-        properties.extend(repair::properties());
+        properties
+            .extend(repair::properties().into_iter().filter(|_| !protocol.members.may_change()));
+    }
+    if protocol.after_loss == AfterLoss::Repaired && protocol.trim == Trim::Never {
         // These models trim no log, but a repaired replica's log starts with a snapshot, so some
         // snapshot properties apply.
         let of_states = ["SNAPSHOT-1", "SNAPSHOT-2", "SNAPSHOT-4"];
@@ -97,6 +100,11 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
         // With a fixed order of leaders, no leader is left to announce the last commit.
         properties.retain(|it| it.name != EVERYTHING_APPLIED);
     }
+    properties.extend((protocol.hosts.learners != 0).then(learners::property));
+    properties.extend(protocol.finds_traps.then(calm::property));
+    if protocol.is_generated {
+        properties.retain(|it| it.kind == Kind::Always);
+    }
     properties
 }
 
@@ -112,7 +120,7 @@ fn of_every_group() -> Vec<Property<GroupProtocol>> {
             })
         }),
         always("COMMIT-1", |protocol, it| {
-            let voters = ReplicaSet::first(protocol.replicas);
+            let voters = protocol.first_voters();
             let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].durable;
             invariant::committed_are_durable(&it.ghost.committed, voters, log)
         }),
@@ -131,7 +139,16 @@ fn of_every_group() -> Vec<Property<GroupProtocol>> {
         always("APPLY-1", |_, it| !broken(it).any(|name| name.starts_with("APPLY-1"))),
         always("ANSWER-1", |_, it| !it.ghost.answered_uncommitted),
         always("MACHINE", |_, it| {
-            let named = ["ELECTION-2", "COMMIT-3", "APPLY-1", "MEMBER", "SNAPSHOT", "PULL"];
+            let named = [
+                "ELECTION-2",
+                "COMMIT-3",
+                "APPLY-1",
+                "ANSWER-2",
+                "LEARNER",
+                "MEMBER",
+                "SNAPSHOT",
+                "PULL",
+            ];
             broken(it).all(|name| named.iter().chain(&leases::NAMES).any(|it| name.starts_with(it)))
         }),
         sometimes("a leader in the last term", |protocol, it| {

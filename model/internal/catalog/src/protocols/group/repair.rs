@@ -37,17 +37,22 @@ pub(super) fn ask(protocol: &GroupProtocol, id: ReplicaId, out: &mut Outbox<Grou
 
 /// Returns the recipient and the mark of the repair snapshot that this host is ready to send, if
 /// any.
-pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMark)> {
+pub(super) fn offer(
+    protocol: &GroupProtocol,
+    node: &Node<GroupProtocol>,
+) -> Option<(ReplicaId, SnapshotMark)> {
     let (to, fence) = node.host.snapshot_transfer?;
-    Some((to, node.machine.repair_mark(fence, node.host.applied)?))
+    let may_repair = !protocol.log_only().contains(to) || node.machine.may_repair_a_log(fence);
+    Some((to, node.machine.repair_mark(fence, node.host.applied).filter(|_| may_repair)?))
 }
 
 /// Sends the pending repair snapshot, in a single part.
 pub(super) fn send_repair_snapshot(
+    protocol: &GroupProtocol,
     node: &mut Node<GroupProtocol>,
     out: &mut Outbox<GroupProtocol>,
 ) {
-    let (to, mark) = offer(node).expect("there is something to give");
+    let (to, mark) = offer(protocol, node).expect("there is something to give");
     let content = node.host.storage.commands().to_vec();
     node.host.snapshot_transfer = None;
     out.sends
@@ -71,7 +76,10 @@ pub(super) fn hear(
         for write in Group::repair_writes(*mark) {
             Group::fold(&mut node.disk, &write);
         }
-        node.host.storage.restore(mark.end.index, content);
+        let has_state = !node.machine.is_log_replica();
+        let (upto, state) =
+            if has_state { (mark.end.index, &content[..]) } else { (LogIndex::ZERO, &[][..]) };
+        node.host.storage.restore(upto, state);
         *node = node.clone().crash(protocol, out);
         if let Err(broken) = invariant::replica_is_sound(&node.machine) {
             out.violate(broken);
@@ -108,7 +116,7 @@ pub(super) fn describe(message: &Message<Value>) -> Option<String> {
 pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
     vec![
         always("REPAIR-1", |protocol, it| {
-            let voters = ReplicaSet::first(protocol.replicas);
+            let voters = protocol.first_voters();
             let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
             it.nodes.iter().any(|node| node.host.storage.is_wiped())
                 || invariant::committed_are_durable(&it.ghost.committed, voters, log)

@@ -82,6 +82,7 @@ pub(super) fn remember(ghost: &mut Ghost, event: &Event) {
         | Event::AskedToRead
         | Event::AskedToChange
         | Event::AskedToTransfer
+        | Event::GaveUp(_)
         | Event::AskedAgain { .. } => {}
     }
 }

@@ -2,21 +2,22 @@
 //! and a staged snapshot. Each transition is a separate step, so a crash can come between any two.
 
 use super::relevance::{Command, To, is_changed_by};
-use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};
+use super::{
+    AfterLoss, Event, GroupProtocol, always, host, learners, repair, snapshot_sender, sometimes,
+};
 use crate::protocols::history::Value;
 use ringleader_core::group::{
-    Ask, Log, Message, Payload, Rename, SnapshotMark, Told, Trim, invariant,
+    Ask, Flow, Log, Message, Payload, Rename, SnapshotMark, Told, Trim, invariant,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, Term};
-use ringleader_core::quorum::Quorum;
-use ringleader_world::node::{Node, Outbox};
+use ringleader_core::quorum::{Quorum, ReplicaSet};
+use ringleader_world::node::{Node, NodeEvent, Outbox};
 use ringleader_world::protocol::{Concern, Property, Snapshot};
 
 /// A state of the state machine, represented by the commands that produced it, in order.
 type Commands = Vec<Value>;
 
-/// The storage of one replica's state machine. It stays empty in models whose logs keep every
-/// entry.
+/// The storage of one replica's state machine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Storage {
     /// The applied state in memory. A crash resets it to `stored`.
@@ -36,13 +37,33 @@ pub(crate) struct Storage {
     repaired: bool,
 }
 
-/// The first of the numbers that identify a host's background actions.
+/// The numbers of a host's background actions. Those up to `LIST` are its routine, and the others follow from faults.
 const CHECKPOINT: u8 = 0;
 const FLUSH: u8 = 1;
 const SWAP: u8 = 2;
-const WIPE: u8 = 3;
-const SEND_REPAIR_SNAPSHOT: u8 = 4;
-const GIVE_UP: u8 = 5;
+const LIST: u8 = 3;
+pub(super) const UNLIST: u8 = 4;
+const WIPE: u8 = 5;
+const SEND_REPAIR_SNAPSHOT: u8 = 6;
+const FAIL: u8 = 7;
+const GIVE_UP: u8 = 8;
+/// The host gives up on the voter or permanent learner whose id is added to this number.
+const GIVE_UP_ON: u8 = 9;
+
+/// Returns whether a host takes this action even when nothing fails.
+pub(super) fn is_routine(chore: u8) -> bool {
+    chore <= LIST
+}
+
+/// Returns how readily a walk takes a background action, in percent.
+pub(super) fn chance(chore: u8) -> usize {
+    match chore {
+        WIPE => 1,
+        UNLIST | FAIL => 5,
+        GIVE_UP.. => 30,
+        _ => 100,
+    }
+}
 
 impl Storage {
     pub(super) fn is_wiped(&self) -> bool {
@@ -119,10 +140,35 @@ pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Ve
     }
     // Like the server, give up on a learner only if a later checkpoint would then allow the log to
     // be trimmed.
-    if trims && node.machine.log_reserved_after().is_some_and(|needed| needed < stored.0) {
+    let machine = &node.machine;
+    if trims
+        && machine.learner().is_some()
+        && machine.log_reserved_after().is_some_and(|needed| needed < stored.0)
+    {
         chores.push(GIVE_UP);
     }
-    if repair::offer(node).is_some() {
+    if protocol.hosts.gives_up && machine.is_leader() && machine.log().start().index < stored.0 {
+        let lags = |id: &ReplicaId| match machine
+            .log_reserved_for(*id)
+            .filter(|_| machine.lasting_learners().contains(*id))
+        {
+            Some(needed) => needed < stored.0,
+            None => {
+                machine.members().storage_voters().contains(*id)
+                    && machine.checkpoint_of(*id) < stored.0
+            }
+        };
+        let peers = ReplicaSet::first(protocol.replicas).without(node.id).iter();
+        chores.extend(peers.filter(lags).map(|id| GIVE_UP_ON + id.0));
+    }
+    if learners::are_missing(protocol, machine) {
+        chores.push(LIST);
+    }
+    if protocol.hosts.is_careless {
+        chores.extend((machine.lasting_learners().size() > 0).then_some(UNLIST));
+        chores.extend(staging.is_some().then_some(FAIL));
+    }
+    if repair::offer(protocol, node).is_some() {
         chores.push(SEND_REPAIR_SNAPSHOT);
     }
     if protocol.mortal & 1 << node.id.0 != 0 && !wiped && !repaired {
@@ -147,10 +193,20 @@ pub(super) fn do_chore(
         return;
     }
     if chore == SEND_REPAIR_SNAPSHOT {
-        return repair::send_repair_snapshot(node, out);
+        return repair::send_repair_snapshot(protocol, node, out);
     }
     if chore == GIVE_UP {
-        return out.tell.extend(node.machine.learner().map(Told::Gone));
+        return node.machine.learner().into_iter().for_each(|it| give_up(it, out));
+    }
+    if chore >= GIVE_UP_ON {
+        return give_up(ReplicaId(chore - GIVE_UP_ON), out);
+    }
+    if chore == LIST || chore == UNLIST {
+        let wanted =
+            if chore == LIST { protocol.lasting_learners() } else { ReplicaSet::default() };
+        return node.call_machine(protocol, out, |machine, effects| {
+            machine.set_lasting_learners(wanted, effects);
+        });
     }
     let applied = node.host.applied;
     let storage = &mut node.host.storage;
@@ -159,6 +215,7 @@ pub(super) fn do_chore(
             storage.stored = (applied, storage.applied.clone());
             out.tell.push_back(Told::Checkpointed(applied));
         }
+        FAIL => out.tell.extend(storage.staging.take().map(|(mark, ..)| Told::Failed(mark))),
         FLUSH => {
             let (mark, commands, _) = storage.staging.take().expect("there is something to flush");
             storage.staged = Some((mark, commands));
@@ -175,8 +232,14 @@ pub(super) fn do_chore(
             storage.stored = (mark.end.index, commands);
             node.host.applied = mark.end.index;
             out.tell.push_back(Told::Installed(mark.end.index));
+            host::answer_reads(node, out);
         }
     }
+}
+
+fn give_up(peer: ReplicaId, out: &mut Outbox<GroupProtocol>) {
+    out.tell.push_back(Told::Gone(peer));
+    out.events.push(Event::GaveUp(peer));
 }
 
 /// Briefly describes a background action, for diagrams.
@@ -186,7 +249,11 @@ pub(super) fn describe_chore(chore: u8) -> String {
         FLUSH => "a snapshot is set aside, durably",
         WIPE => "its disk is wiped",
         SEND_REPAIR_SNAPSHOT => "copies its state",
+        LIST => "its host lists the permanent learners",
+        UNLIST => "its host lists no permanent learner",
+        FAIL => "fails to set a snapshot aside",
         GIVE_UP => "gives up on its stalled learner",
+        GIVE_UP_ON.. => return format!("gives up on replica {}", chore - GIVE_UP_ON),
         _ => "the snapshot takes the state's place",
     }
     .to_owned()
@@ -201,8 +268,7 @@ pub(super) fn send(
 ) {
     let (index, commands) = &node.host.storage.stored;
     if *index != mark.end.index {
-        out.tell.push_back(Told::Gone(to));
-        return;
+        return give_up(to, out);
     }
     let at = part as usize;
     let content = commands.get(at).copied().into_iter().collect();
@@ -234,16 +300,47 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
 /// Returns the property `DISK-2`: after a disk is lost, the rest of a commit quorum still holds
 /// each committed entry. It replaces `COMMIT-1`, which requires a full quorum of copies.
 pub(super) fn survival() -> Vec<Property<GroupProtocol>> {
-    vec![always("DISK-2", |_, it| {
+    vec![always("DISK-2", |protocol: &GroupProtocol, it| {
         // Count the wiped replicas as holders, since they may have been part of the quorum.
-        let voters = it.nodes.len();
+        let voters = &it.nodes[..protocol.first_voters().iter().count()];
         let lost = it.nodes.iter().filter(|node| node.host.storage.wiped).count();
         let holds = |node: &Node<GroupProtocol>| {
             invariant::leader_is_complete(&it.ghost.committed, Term(u64::MAX), &node.disk.log)
         };
-        let holders = it.nodes.iter().filter(|node| holds(node)).count();
-        Quorum::Commit.is_met_by_count(holders + lost, voters)
+        let holders = voters.iter().filter(|node| holds(node)).count();
+        Quorum::Commit.is_met_by_count(holders + lost, voters.len())
     })]
+}
+
+/// Checks `SNAPSHOT-3` for one event. A leader trims only what every storage voter has reported as checkpointed, unless
+/// its host gives up on one of them. A follower trims only what a leader has announced.
+#[expect(clippy::wildcard_enum_match_arm, reason = "any other event gets the strictest rule")]
+pub(super) fn watch(
+    (before, event): (&Node<GroupProtocol>, &NodeEvent<GroupProtocol>),
+    node: &Node<GroupProtocol>,
+    out: &mut Outbox<GroupProtocol>,
+) {
+    let (machine, start) = (&node.machine, node.machine.log().start().index);
+    let is_allowed = match event {
+        _ if start <= before.machine.log().start().index => true,
+        NodeEvent::Deliver { message: Message::Trim { end, .. }, .. } => end.index == start,
+        NodeEvent::Deliver { message: Message::SnapshotPart { .. }, .. }
+        | NodeEvent::Chore(FLUSH) => true,
+        // A leader whose own removal commits in this event no longer knows the checkpoints.
+        _ if !machine.is_leader() => before.machine.is_leader(),
+        _ => {
+            // A change in this event may come before or after the trim.
+            let voters =
+                before.machine.members().storage_voters().and(machine.voters()).without(node.id);
+            let is_given_up =
+                |it: &Event| matches!(*it, Event::GaveUp(id) if machine.voters().contains(id));
+            out.events.iter().any(is_given_up)
+                || voters.iter().all(|it| machine.checkpoint_of(it) >= start)
+        }
+    };
+    if !is_allowed {
+        out.violate("SNAPSHOT-3: a log is trimmed only up to every storage voter's checkpoint");
+    }
 }
 
 /// Returns the commands among the committed entries up to `upto`.
@@ -279,17 +376,15 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
             })
         }),
         always("SNAPSHOT-3", |_, it| {
-            // Consider only the initial voters. A replica that joined later has in its log any
-            // entries that its storage lacks.
-            let votes = |node: &&&Node<GroupProtocol>| {
-                let members = node.machine.first_members();
-                members.storage_voters().contains(node.id)
+            // A replica whose disk was wiped has lost its checkpoint, and is repaired from a later one.
+            let is_true = |leader: &Node<GroupProtocol>, peer: &Node<GroupProtocol>| {
+                let storage = &peer.host.storage;
+                leader.machine.checkpoint_of(peer.id) <= storage.stored.0
+                    || storage.wiped
+                    || storage.repaired
             };
-            let stored = it.nodes.iter().filter(votes).map(|node| node.host.storage.stored.0);
-            let floor = stored.min().unwrap_or_default();
-            let mut first =
-                it.nodes.iter().filter(|it| it.machine.first_members().voters.contains(it.id));
-            first.all(|node| node.disk.log.start().index <= floor)
+            it.nodes.iter().all(|leader| it.nodes.iter().all(|peer| is_true(leader, peer)))
+                && super::unbroken(it, |name| name.starts_with("SNAPSHOT-3"))
         }),
         always("SNAPSHOT-4", |_, it| {
             it.nodes.iter().all(|node| {
@@ -349,7 +444,7 @@ pub(super) fn concerns<C: Command>(
             let flow = to.machine.progress(from).map(|peer| peer.flow);
             Concern::acts_or_spent(matches!(
                 flow,
-                Some(ringleader_core::group::Flow::Snapshot { end: sent, parts: known })
+                Some(Flow::Snapshot { end: sent, parts: known })
                     if sent == *end && known != *parts
             ))
         }

@@ -13,9 +13,17 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
     let commits = protocol.commands > 0 || protocol.at_election == AtElection::AppendNoOp;
     // With more than three replicas, the model cuts too few links to depose the first leader.
     let changes_leader = protocol.terms > 1 && !(protocol.time.cuts && protocol.replicas > 3);
+    // A second leader needs a storage voter, and votes that the first one does not withhold.
+    let voters = protocol.first_voters();
+    let is_held =
+        protocol.time.timing.evidence.is_some() || protocol.log_only().contains(ReplicaId(1));
+    let changes_leader =
+        changes_leader && !(protocol.is_generated && voters.size() == 2 && is_held);
     // With a fixed order of leaders, only the first two replicas ever lead.
     let may_lead = |id: ReplicaId| {
-        protocol.first_voters().contains(id) && (!protocol.time.in_turn || id.0 < 2)
+        voters.contains(id)
+            && !protocol.log_only().contains(id)
+            && (!protocol.time.in_turn || id.0 < 2)
     };
     let removes_a_leader = |it: &Change| matches!(*it, Change::Remove(id) if may_lead(id));
     let mut triggers = vec![

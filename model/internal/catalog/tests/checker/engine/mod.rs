@@ -84,7 +84,7 @@ fn counts_what_stateright_counts() {
 /// symmetry, and the other protocols.
 #[test]
 fn a_worker_takes_the_steps_that_the_world_defines() {
-    for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
+    for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot", "transfer"] {
         compare_steps(&entry(name));
     }
     quorum::catalog::quick().iter().for_each(compare_steps);

@@ -1,13 +1,9 @@
-//! The models in which a membership change overlaps with another change, a crash, a read or a
-//! leadership transfer.
+//! The models in which a membership change overlaps with another.
 
-use super::timed::{GAVE_WAY, IN_TURN as ONE_CANDIDATE};
-use super::{CALM, CALM_ONE_ENTRY, Entry, OWN_STEP, REPLACED, bounds, group};
+use super::timed::IN_TURN as ONE_CANDIDATE;
+use super::{CALM, Entry, bounds, group};
 use crate::protocols::entry::Purpose;
-use crate::protocols::group::membership::{
-    CHANGE_IS_LOST, CHANGE_MEETS_A_TRANSFER, CHANGES_COMPETE, PROMOTION_MEETS_A_TRANSFER,
-    READ_SPANS_A_CHANGE, TRANSFER_SPANS_A_CHANGE,
-};
+use crate::protocols::group::membership::CHANGES_COMPETE;
 use crate::protocols::group::{GroupProtocol, Members, Timed};
 use ringleader_core::group::{AnnounceCommit, Change};
 use ringleader_core::ids::ReplicaId;
@@ -23,14 +19,6 @@ const TWO_OF_FOUR: Members = Members {
 /// Two of three replicas leave, in either order.
 const TWO_OF_THREE: Members =
     Members { plan: &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))], ..TWO_OF_FOUR };
-/// The first leader of three replicas leaves.
-const FIRST_LEAVES: Members =
-    Members { outside: 0, plan: &[Change::Remove(ReplicaId(0))], in_order: true, requests: 1 };
-/// The second leader of three replicas leaves.
-const SECOND_LEAVES: Members = Members { plan: &[Change::Remove(ReplicaId(1))], ..FIRST_LEAVES };
-/// A third replica joins a group of two.
-const THIRD_JOINS: Members =
-    Members { outside: 1, plan: &[Change::Add(ReplicaId(2))], ..FIRST_LEAVES };
 
 const IN_TURN: Timed = Timed { in_turn: true, ..Timed::OFF };
 
@@ -56,10 +44,6 @@ fn calm(
 
 /// The models of the `quick` tier.
 pub(super) fn quick() -> Vec<Entry> {
-    let transferring = |members| GroupProtocol {
-        time: Timed { transfers: 1, ..IN_TURN },
-        ..changing(members, 2, 1)
-    };
     vec![
         // These bounds are large enough for the bug in Raft's single-server membership changes that
         // was found in 2015. Each of the first two leaders needs to commit a command before its
@@ -69,44 +53,6 @@ pub(super) fn quick() -> Vec<Entry> {
             GroupProtocol { replicas: 4, time: IN_TURN, ..changing(TWO_OF_FOUR, 3, 2) },
             CHANGES_COMPETE,
         ),
-        Entry {
-            bounds: bounds(1, OWN_STEP),
-            unreachable: &[REPLACED, GAVE_WAY],
-            ..calm(
-                ("change-crash", "a crash loses a configuration that is not durable"),
-                GroupProtocol { time: IN_TURN, ..changing(FIRST_LEAVES, 2, 1) },
-                CHANGE_IS_LOST,
-            )
-        },
-        calm(
-            ("change-read", "a read across an election and a change"),
-            GroupProtocol { reads: 1, time: IN_TURN, ..changing(SECOND_LEAVES, 2, 2) },
-            READ_SPANS_A_CHANGE,
-        ),
-        Entry {
-            unreachable: &CALM_ONE_ENTRY,
-            ..calm(
-                ("change-transfer", "a leadership transfer begins during a change"),
-                transferring(FIRST_LEAVES),
-                TRANSFER_SPANS_A_CHANGE,
-            )
-        },
-        Entry {
-            unreachable: &CALM_ONE_ENTRY,
-            ..calm(
-                ("transfer-change", "a change is requested during a leadership transfer"),
-                GroupProtocol { commands: 2, ..transferring(SECOND_LEAVES) },
-                CHANGE_MEETS_A_TRANSFER,
-            )
-        },
-        Entry {
-            unreachable: &CALM_ONE_ENTRY,
-            ..calm(
-                ("transfer-add", "a learner catches up during a leadership transfer"),
-                transferring(THIRD_JOINS),
-                PROMOTION_MEETS_A_TRANSFER,
-            )
-        },
     ]
 }
 

@@ -8,7 +8,7 @@ use super::{
 use crate::protocols::group::{
     AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled,
 };
-use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
+use ringleader_core::group::{AnnounceCommit, Change, Trim};
 use ringleader_core::ids::ReplicaId;
 use ringleader_world::check::liveness::Goal;
 use ringleader_world::node::Fsync;
@@ -27,8 +27,6 @@ const LOG_JOINS: &[Change] = &[Change::AddLog(ReplicaId(3))];
 const ONE_STAYS: &[Change] = &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))];
 /// The first of two replicas leaves.
 const ONE_LEAVES: &[Change] = &[Change::Remove(ReplicaId(0))];
-/// The second of two replicas leaves.
-const OTHER_LEAVES: &[Change] = &[Change::Remove(ReplicaId(1))];
 
 /// Returns a model in which disk writes take no time.
 fn entry(
@@ -55,15 +53,6 @@ pub(super) fn membership() -> Vec<Entry> {
     let undecided = Members { in_order: false, requests: 3, ..members(1, JOINS_OR_NOT) };
     let cancel = GroupProtocol { members: undecided, ..group(1, 1) };
     let trap = "liveness: one of two replicas goes on after the other is removed";
-    let reader = GroupProtocol {
-        replicas: 2,
-        heartbeats: true,
-        reads: 1,
-        at_election: AtElection::AppendNoOp,
-        members: Members { requests: 1, ..members(0, OTHER_LEAVES) },
-        ..group(1, 0)
-    };
-    let read_trap = "liveness: a read completes after a voter is removed";
     vec![
         entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM),
         entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO),
@@ -72,62 +61,18 @@ pub(super) fn membership() -> Vec<Entry> {
             goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
             ..entry("one-leaves", trap, one_leaves, 0, &[])
         },
-        Entry {
-            goal: Some(Goal { name: "PROGRESS-4", reached: has_read, judged: |_, _| true }),
-            ..entry("reads-go-on", read_trap, reader, 0, &[])
-        },
     ]
 }
 
-/// Returns models for the `standard` tier: membership changes with a second term and a crash, and
-/// candidates that pull entries when logs conflict.
+/// Returns the models of the `standard` tier in which candidates pull entries.
 pub(super) fn standard() -> Vec<Entry> {
-    let members = Members { outside: 1, plan: JOIN_THEN_LEAVE, in_order: true, requests: 2 };
-    let join = GroupProtocol { replicas: 4, members, ..group(2, 1) };
-    let join_question = "a replica joins, then another leaves; a second leader, and a crash";
     let conflict = GroupProtocol { log_replicas: 0b100, ..group(3, 2) };
-    let conflict_question =
-        "pulling where logs conflict, by a candidate that forgot what is committed";
-    let calm_crash = &[LOST_WRITE, PERSIST, LATE_LEADER];
-    let trap = GroupProtocol {
-        heartbeats: true,
-        log_replicas: 0b100,
-        mortal: 0b001,
-        append_entries_max: 1,
-        at_election: AtElection::AppendNoOp,
-        ..group(4, 1)
-    };
-    let trap_question = "liveness: a storage replica left with a log replica can lead, \
-                         fetching one entry at a time";
-    vec![
-        entry("join-crash", join_question, join, 1, &NO_CONFLICT),
-        entry("pull-conflict", conflict_question, conflict, 1, calm_crash),
-        Entry {
-            goal: Some(Goal {
-                name: "PROGRESS-1",
-                reached: super::is_good,
-                judged: is_well_within_bounds,
-            }),
-            ..entry("pull-trap", trap_question, trap, 0, &[])
-        },
-    ]
-}
-
-/// Returns models with more terms, and searches for traps that allow a crash.
-pub(super) fn longer() -> Vec<Entry> {
-    let joined = "liveness: a learner catches up and joins, if its leader does not crash";
-    let repeating = GroupProtocol { heartbeats: true, ..with_learner(1, 1) };
-    let deposed = "a learner receives a snapshot while leaders change";
+    let forgets = "pulling where logs conflict, by a candidate that forgot what is committed";
     let leads = "a candidate fetches from a trimmed log, then leads";
     let trimmed =
         GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
     vec![
-        after_a_crash("crash-trap", (2, 1)),
-        Entry {
-            goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
-            ..entry("snapshot-trap", joined, repeating, 1, &[])
-        },
-        entry("snapshot-terms", deposed, with_learner(2, 1), 0, &NO_CRASH),
+        entry("pull-conflict", forgets, conflict, 1, &[LOST_WRITE, PERSIST, LATE_LEADER]),
         entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH),
     ]
 }
@@ -139,55 +84,23 @@ fn after_a_crash(name: &'static str, (terms, commands): (u64, u8)) -> Entry {
     Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[]) }
 }
 
-/// Returns a group of two replicas with trimmed logs, which a third replica joins.
-const fn with_learner(terms: u64, commands: u8) -> GroupProtocol {
-    GroupProtocol {
-        trim: Trim::BelowEveryCheckpoint,
-        members: Members { outside: 1, plan: ONE_JOINS, in_order: true, requests: 1 },
-        ..group(terms, commands)
-    }
-}
-
-/// Returns whether the requested addition of the learner has been committed. Also true if no
-/// addition was requested, or if the leader has crashed, because the model has only one term and so
-/// no other leader can follow.
-fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
-    let machines = world.nodes_of(state).into_iter().map(|node| &node.machine);
-    let mut leaders = machines.filter(|it| it.is_leader());
-    world.ghost_of(state).changes == 0
-        || leaders.all(|it| it.voters().size() == 3 && it.members_index() <= it.commit())
-}
-
-/// Returns the models in which logs are trimmed and a learner receives a snapshot.
+/// Returns the model in which logs are trimmed and a learner receives a snapshot.
 pub(super) fn snapshots() -> Vec<Entry> {
-    let entry = |name, question, protocol, crashes, fsync, unreachable| {
-        Entry::new((name, question), protocol, bounds(crashes, fsync), unreachable)
-    };
-    vec![
-        entry(
-            "snapshot",
-            "a learner receives a snapshot; a crash at each point",
-            with_learner(1, 1),
-            1,
-            Fsync::Immediate,
-            &ONE_TERM_OF_TWO,
-        ),
-        entry(
-            "snapshot-slow",
-            "the same on slow disks: the write that names the snapshot takes time",
-            with_learner(1, 1),
-            0,
-            OWN_STEP,
-            &SLOW_TERM_OF_TWO,
-        ),
-    ]
+    let members = Members { outside: 1, plan: ONE_JOINS, in_order: true, requests: 1 };
+    let protocol = GroupProtocol { trim: Trim::BelowEveryCheckpoint, members, ..group(1, 1) };
+    vec![entry(
+        "snapshot",
+        "a learner receives a snapshot; a crash at each point",
+        protocol,
+        1,
+        &ONE_TERM_OF_TWO,
+    )]
 }
 
 /// Returns the models of log replicas and of disk loss.
 pub(super) fn log_replicas() -> Vec<Entry> {
     let third_is_a_log =
         |terms, commands| GroupProtocol { log_replicas: 0b100, ..group(terms, commands) };
-    let first_is_lost = GroupProtocol { mortal: 0b001, ..third_is_a_log(3, 1) };
     let trimmed = GroupProtocol { trim: Trim::BelowEveryCheckpoint, ..third_is_a_log(2, 2) };
     let wiped = GroupProtocol { mortal: 0b001, ..group(2, 1) };
     vec![
@@ -198,7 +111,6 @@ pub(super) fn log_replicas() -> Vec<Entry> {
             1,
             &NO_CONFLICT,
         ),
-        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH),
         Entry {
             bounds: bounds(0, OWN_STEP),
             ..entry(
@@ -236,14 +148,6 @@ pub(super) fn deep() -> Vec<Entry> {
 /// Returns a group whose first replica may lose its disk at any time, and is then repaired.
 fn repaired(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol { mortal: 0b001, after_loss: AfterLoss::Repaired, ..group(terms, commands) }
-}
-
-/// Returns whether the last two terms, which are the reserve, are still unused. A candidate needs
-/// one campaign to find out which entries it lacks, and a second to win. It needs no reserve
-/// command to commit, because it appends an empty entry.
-fn is_well_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
-    let terms = world.protocol().terms - 1;
-    world.nodes_of(state).iter().all(|node| node.machine.term().0 < terms)
 }
 
 /// Returns the models of session tokens, with which a read says what its client has already seen.
@@ -296,16 +200,8 @@ const ONE_TERM: [&str; 7] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, 
 /// at once. With two voters, a candidate cannot win against a rival.
 const ONE_TERM_OF_TWO: [&str; 7] =
     [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED, GAVE_WAY];
-/// Like `ONE_TERM_OF_TWO`, but for a model with slow disks and no crash.
-const SLOW_TERM_OF_TWO: [&str; 6] = [CRASH, LOST_WRITE, REPLACED, "hear", DEPOSED, GAVE_WAY];
 const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
 const DEPOSED: &str = "a leader was deposed with open requests";
-
-/// Returns whether no leader is still waiting for its followers to confirm its leadership for a
-/// read.
-fn has_read(world: &World<GroupProtocol>, state: &State) -> bool {
-    world.nodes_of(state).iter().all(|node| !node.machine.has_open_round())
-}
 
 /// Returns whether the group has settled under a leader, or the membership change has been made and
 /// every remaining member has applied the whole log.

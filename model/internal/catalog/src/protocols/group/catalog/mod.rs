@@ -1,20 +1,20 @@
-//! The Raft models by name, with their bounds. `model/internal/database-models/pins.txt` has their numbers of states.
+//! The hand-written Raft models, with their bounds. They go deeper than the generated ones in [`features`], with fewer
+//! features at a time. `model/internal/database-models/pins.txt` has their numbers of states.
 //!
 //! A search for traps checks that one of these goals remains reachable from every state:
 //!
 //! * `PROGRESS-1`: a leader has committed in its own term, and every replica has applied its log;
-//! * `PROGRESS-2`: a connected majority has a leader, or in the other protocols, a request gets a response;
-//! * `PROGRESS-4`: a read is answered;
-//! * `PROGRESS-5`: a learner receives the state and becomes a voter.
+//! * `PROGRESS-2`: a connected majority has a leader, or in the other protocols, a request gets a response.
 
 mod changes;
+pub mod features;
 pub mod ladder;
 mod logs;
 pub mod timed;
 
 use crate::protocols::Entry;
 
-use crate::protocols::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
+use crate::protocols::group::{AfterLoss, Clients, GroupProtocol, Hosts, Members, Timed};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
 use ringleader_world::check::liveness::Goal;
 use ringleader_world::node::Fsync;
@@ -45,6 +45,9 @@ pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
         retries: 0,
         clients: Clients::Unrelated,
         hearsay: true,
+        hosts: Hosts::PLAIN,
+        finds_traps: false,
+        is_generated: false,
     }
 }
 
@@ -113,7 +116,6 @@ pub fn standard() -> Vec<Entry> {
         .into_iter()
         .chain(changes::standard())
         .chain(logs::wider())
-        .chain(logs::longer())
         .chain(timed::standard())
         .chain(timed::of_five())
         // Leave `pull-and-lead` unreduced. The default refinement check uses this model, and relies
@@ -202,14 +204,6 @@ fn with_calm_disks() -> Vec<Entry> {
     let calm = bounds(0, Fsync::Immediate);
     let plain = |name, question, protocol| Entry::new((name, question), protocol, calm, &CALM);
     let unbounded = GroupProtocol { inflight_entries_max: u64::MAX, ..group(2, 2) };
-    let together = GroupProtocol {
-        commands_together: 2,
-        inflight_entries_max: u64::MAX,
-        append_entries_max: 1,
-        ..group(2, 2)
-    };
-    let as_in_production =
-        GroupProtocol { reads: 1, at_election: AtElection::AppendNoOp, ..group(2, 1) };
     let two_reads =
         GroupProtocol { reads: 2, announce_commit: AnnounceCommit::WithNextAppend, ..group(2, 2) };
     let cut =
@@ -218,8 +212,6 @@ fn with_calm_disks() -> Vec<Entry> {
         plain("terms", "many elections: figure 8 of the paper", group(4, 2)),
         plain("commands", "longer logs", group(2, 3)),
         plain("pipelining", "appends that overtake each other", unbounded),
-        plain("together", "commands that share I/O and appends", together),
-        plain("no-op", "a new leader's no-op entry, as in production", as_in_production),
         plain("cut", "appends of one entry each: late ones end before the log does", cut),
         Entry {
             unreachable: &CALM_ONE_ENTRY,

@@ -17,7 +17,7 @@ pub(crate) const FREE: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7
 /// Like `FREE`, but a leader that may read under its lease can be paused once.
 const PAUSED: Clocks = Clocks::Free { fastest: 2, pauses: 1, longest: 7 };
 /// Clocks that all run at the same rate, for models in which drift does not matter.
-const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
+pub(super) const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
 
 /// Returns timing rules with a lease of `span` ticks, which assumes a clock drift of at most
 /// `1 / of`.
@@ -57,10 +57,6 @@ const TWO_JOIN: Members = Members {
     requests: 2,
 };
 
-/// A log replica joins two storage replicas.
-const LOG_JOINS: Members =
-    Members { outside: 1, plan: &[Change::AddLog(ReplicaId(2))], in_order: true, requests: 1 };
-
 const fn timed(terms: u64, commands: u8, reads: u8, time: Timed) -> GroupProtocol {
     let announce_commit = AnnounceCommit::WithNextAppend;
     GroupProtocol { reads, announce_commit, time, ..group(terms, commands) }
@@ -83,7 +79,7 @@ const NAMED: Bounds = Bounds { symmetry: false, ..bounds(0, Fsync::Immediate) };
 const ON_TIME: Bounds = Bounds { collect: false, ..NAMED };
 
 /// A mark that is unreachable if each term has only one candidate.
-pub(super) const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
+const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
 pub(super) const IN_TURN: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY];
 pub(super) const IN_TURN_ONE_ENTRY: [&str; 6] =
     [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY, REPLACED];
@@ -111,8 +107,7 @@ pub(super) fn quick() -> Vec<Entry> {
         .collect()
 }
 
-/// Returns the models of the `standard` tier: leases at the full bounds, and leases combined with
-/// other features.
+/// Returns the models of the `standard` tier: leases at the full bounds.
 pub(super) fn standard() -> Vec<Entry> {
     let in_turn = Timed { in_turn: true, ..LEASES };
     let paused = Timed { clocks: PAUSED, ..in_turn };
@@ -131,27 +126,6 @@ pub(super) fn standard() -> Vec<Entry> {
             "whether a lease holds when every clock may be slow, or fast and ahead of the others",
             timed(2, 1, 0, Timed { timing: lease(1, 3), every_rate: true, ..LEASES }),
         ),
-        Entry {
-            goal: Some(super::LED),
-            ..plain(
-                "lease-trap",
-                "liveness: leases expire, so that a new leader can be elected",
-                group_at(3, 2, LEASES),
-            )
-        },
-        Entry {
-            bounds: NAMED,
-            unreachable: &IN_TURN_ONE_ENTRY,
-            ..plain(
-                "composition",
-                "a log replica joins a leader with a lease, and pulls and reads go on",
-                GroupProtocol {
-                    log_replicas: 0b100,
-                    members: LOG_JOINS,
-                    ..timed(2, 1, 1, in_turn)
-                },
-            )
-        },
     ]
 }
 
