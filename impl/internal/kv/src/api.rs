@@ -145,21 +145,24 @@ impl Kv {
     }
 }
 
-/// Decodes the context of a call. A read ignores a context that is older than `lifetime`, because
-/// the tombstones that would satisfy it may have been collected.
+/// Decodes the context of a call, and returns whether it is older than `lifetime`. A read ignores
+/// such a context, because the tombstones that would satisfy it may have been collected.
 fn context(
     call: &Call,
     key: &Key,
     is_read: bool,
     lifetime: u64,
-) -> Result<Option<Context>, Problem> {
-    let Some(text) = call.context.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
+) -> Result<(Option<Context>, bool), Problem> {
+    let Some(text) = call.context.as_ref().filter(|text| !text.is_empty()) else {
+        return Ok((None, false));
+    };
     let (context, issued) = token::decode(key, text).ok_or_else(|| {
         let message =
             "the context is damaged, or belongs to another key or table; nothing was written";
         Problem::new(400, "damaged-context", message)
     })?;
-    Ok((!is_read || unix_us() < issued.saturating_add(lifetime)).then_some(context))
+    let is_old = unix_us() >= issued.saturating_add(lifetime);
+    Ok(((!is_read || !is_old).then_some(context), is_old))
 }
 
 async fn execute(
@@ -176,7 +179,7 @@ async fn execute(
     let is_read = action == Action::Get;
     let key = ringleader_dynamo::key(table.id, key);
     let limits = local.driver.borrow().peer().config().clone();
-    let context = context(call, &key, is_read, limits.tombstone_grace)?;
+    let (context, is_old) = context(call, &key, is_read, limits.tombstone_grace)?;
     let reply = |object: &Object, context: &Context, guarantee: Guarantee, replicas: Value| {
         let context = token::encode(&key, context, unix_us());
         let mut body =
@@ -229,7 +232,9 @@ async fn execute(
         pair.r = table.r;
     }
     let guarantee = table.guarantee(pair);
-    match local.request(Request::new(key.clone(), action, quorums, context)).await {
+    let mut request = Request::new(key.clone(), action, quorums, context);
+    request.has_old_context = is_old;
+    match local.request(request).await {
         Some(Ok(answer)) => {
             let replicas = json!({"owners": answer.owners, "fallbacks": answer.fallbacks});
             Ok(reply(&answer.object, &answer.context, guarantee, replicas))

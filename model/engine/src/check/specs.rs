@@ -76,6 +76,10 @@ impl Listed for Spec {
         self.served
     }
 
+    fn is_sampled(&self) -> bool {
+        self.is_sample()
+    }
+
     fn disclaimed(&self) -> Vec<&'static str> {
         Self::disclaimed(self)
     }

@@ -167,6 +167,13 @@ where
         Self { served: false, ..self }
     }
 
+    /// Declares that the model's states are only a sample of a larger system's, such as a series of
+    /// seeded runs. A check then never says that the properties hold.
+    pub fn sampled(mut self) -> Self {
+        self.checks.is_sampled = true;
+        self
+    }
+
     /// Adds a trigger to the `always` property named `property`. A trigger identifies the states in
     /// which the property tests something: those that satisfy `reached`. If no state does, the
     /// property is *not exercised*, and the check fails. A property may have several triggers, and

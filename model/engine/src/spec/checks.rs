@@ -23,6 +23,7 @@ pub(super) struct Checks {
     /// state must have a step.
     pub(super) deadlock: Option<usize>,
     pub(super) is_symmetric: bool,
+    pub(super) is_sampled: bool,
     /// Whether the spec has its own function for describing what a step changes.
     pub(super) is_described: bool,
     /// Whether traces have one column for each actor of an `ActorModel`.

@@ -163,6 +163,11 @@ impl Spec {
             && self.checks.liveness.iter().any(|it| it.demand != Demand::Reachable)
     }
 
+    /// Returns whether the model was declared as [a sample](Builder::sampled).
+    pub(crate) fn is_sample(&self) -> bool {
+        self.checks.is_sampled
+    }
+
     /// Returns the names of the [disclaimed](Builder::disclaim) properties.
     #[must_use]
     pub fn disclaimed(&self) -> Vec<&'static str> {

@@ -10,7 +10,7 @@ import os
 import subprocess
 import sys
 
-MODELS = ["replication", "r4-t2-c1-x1", "noop-r3-t2-c1-x1", "repair", "lease-reads", "split-twice"]
+MODELS = ["replication", "r4-t2-c1-x1", "noop-r3-t2-c1-x1", "repair", "lease-reads"]
 
 
 def measure(program: str, model: str, engine: str) -> str:

@@ -15,7 +15,8 @@ pub fn all() -> Vec<Box<dyn Listed>> {
 /// Returns the families, whose features the command line can combine.
 #[must_use]
 pub fn families() -> Vec<Family> {
-    vec![features::invariants(), features::traps(), features::large()]
+    let raft = [features::invariants(), features::traps(), features::large()];
+    raft.into_iter().chain(ringleader_database_models::families()).collect()
 }
 
 /// Returns the models of the `quick` tier, in the order in which they run.
@@ -26,6 +27,7 @@ pub fn quick() -> Vec<Box<dyn Listed>> {
     let walks = [("election-walks", "election"), ("replication-walks", "replication")]
         .map(|names| features::large().walks(names, 400, 2_500));
     let holding = holding.chain(features::pairs()).chain(walks);
+    let holding = holding.chain(listed(served_split::catalog::quick()));
     holding.chain(listed(quorum::catalog::refuted())).collect()
 }
 

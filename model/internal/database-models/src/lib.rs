@@ -35,13 +35,20 @@ mod recovery_plan;
 mod replica_health;
 pub mod resend;
 mod routing;
+mod seeded;
 mod session_token;
 mod sleep;
 pub mod transaction;
 
 pub use ignored::why_ignored;
 
-use ringleader_engine::Spec;
+use ringleader_engine::{Family, Spec};
+
+/// Returns the models whose features combine freely.
+#[must_use]
+pub fn families() -> [Family; 2] {
+    [partition::family(), dynamo::family()]
+}
 
 /// Returns every model of this crate, in all tiers.
 #[must_use]

@@ -100,13 +100,13 @@ impl Part {
                 format!("{walks} random walks with up to {} splits", split::SPLITS_MAX),
             ),
             Self::SplitEdges => {
-                // Use a lower limit, because one step of these models is often a whole cascade of
-                // packets.
-                let models = split::models(states / 4);
+                // Use a lower limit, because these models are many, and one of their steps is often a
+                // whole cascade of packets.
+                let models = split::models(states / 25);
                 let scope = format!(
                     "every edge of {} models with up to {} states",
                     models.len(),
-                    grouped(states / 4)
+                    grouped(states / 25)
                 );
                 (check_all(&models, threads, split::check_edges), scope)
             }

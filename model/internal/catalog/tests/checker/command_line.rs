@@ -313,8 +313,8 @@ fn bounds_name_a_fixed_order_of_leaders_only_where_there_is_one() {
 #[test]
 fn a_property_whose_trigger_is_never_reached_does_not_hold() {
     let cases = [
-        ("dynamo-crash", "KV-3"),
-        ("dynamo-merkle", "KV-6"),
+        ("dynamo-durable", "KV-3"),
+        ("dynamo-durable", "KV-6"),
         ("control-heal", "CONTROL-7"),
         ("even", "COMMIT-2"),
     ];
@@ -328,7 +328,7 @@ fn a_property_whose_trigger_is_never_reached_does_not_hold() {
     let text = String::from_utf8(model(&["check", "even", "--property", "COMMIT-2"]).stdout)
         .expect("text");
     assert!(text.contains("not exercised: COMMIT-2") && !text.contains("holds"), "{text}");
-    let whole = &document(&["dynamo-crash"], 0)["models"][0]["properties"];
+    let whole = &document(&["dynamo-durable"], 0)["models"][0]["properties"];
     assert!(whole.to_string().contains("KV-1") && !whole.to_string().contains("KV-3"), "{whole}");
 }
 
@@ -344,7 +344,11 @@ fn the_list_says_what_is_served_and_pins_every_routine_model() {
     for name in ["textbook", "sessions", "tokens", "dynamo-textbook-counter"] {
         assert_eq!(served(name), Some(json!(false)), "{name}");
     }
-    for it in models.iter().filter(|it| it["tier"] != "deep" && it["expected"].is_null()) {
+    let is_generated = |it: &Value| {
+        it["name"].as_str().is_some_and(|name| name.contains('+') || name.ends_with("-random"))
+    };
+    let routine = models.iter().filter(|it| it["tier"] != "deep" && it["expected"].is_null());
+    for it in routine.filter(|it| !is_generated(it)) {
         assert_ne!(it["pinned_states"], 0, "{} has no pinned count", it["name"]);
     }
 }

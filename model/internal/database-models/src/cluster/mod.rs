@@ -10,7 +10,8 @@
 //! - An event happens while packets are in flight.
 //! - A node suffers a fault.
 //!
-//! A model explores every run whose number of deviations is within its bound.
+//! A model explores every run whose number of deviations is within its bound. To combine many
+//! features, a model may also fix the order of its background work.
 //!
 //! Source: delay-bounded scheduling (Emmi, Qadeer and Rakamarić, POPL 2011).
 
@@ -22,6 +23,7 @@ pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
 
+use ringleader_engine::search::fingerprint::{Fingerprint, Width, of_value};
 use ringleader_engine::spec::{Builder, Fairness, Parameters, Spec, aside, is_narrating};
 use rustc_hash::FxBuildHasher;
 use stateright::{Model, Property};
@@ -36,6 +38,8 @@ const CASCADE_MAX: usize = 2_000;
 pub(crate) enum Kind {
     /// The event eventually happens if it stays enabled, so progress may depend on it.
     Fair,
+    /// A fair event that is background work, whose order [`Bound::InOrder`] fixes.
+    Chore,
     /// The event may never happen.
     Optional,
     /// The event is a fault, and counts as a deviation even when no packet is in flight.
@@ -63,6 +67,11 @@ pub(crate) trait Cluster: Send + Sync + Sized + 'static {
         if before.is_some_and(|it| it == FxBuildHasher.hash_one(&*state)) {
             aside(|| "the packet changes nothing".to_owned());
         }
+    }
+
+    /// Returns a hash of the part of a state that shows whether a chore has achieved anything.
+    fn outline(&self, state: &State<Self>) -> Fingerprint {
+        of_value(state, Width::Narrow)
     }
 
     /// Delivers packets until none is in flight.
@@ -108,6 +117,10 @@ impl<N, P> World<N, P> {
         }
     }
 
+    pub(crate) fn first_violated(&self) -> Option<&'static str> {
+        self.violated.first().copied()
+    }
+
     pub(crate) fn upholds(&self, property: &str) -> bool {
         !self.violated.contains(&property)
     }
@@ -129,6 +142,9 @@ pub(crate) enum Bound {
     Deviations(u8),
     /// At most this many node faults, at any moment, and no other deviation.
     Faults(u8),
+    /// At most this many deviations. Of the chores, only the first that achieves something may
+    /// happen, and only while no packet is in flight.
+    InOrder(u8),
 }
 
 impl Bound {
@@ -138,6 +154,7 @@ impl Bound {
             Self::Deviations(count) => {
                 Self::Deviations(parameters.get("deviations", count, 0..=u8::MAX))
             }
+            Self::InOrder(count) => Self::InOrder(parameters.get("deviations", count, 0..=u8::MAX)),
             Self::Faults(count) => Self::Faults(parameters.get("faults", count, 0..=u8::MAX)),
         }
     }
@@ -146,15 +163,19 @@ impl Bound {
 impl Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (count, noun) = match *self {
-            Self::Deviations(count) => (count, "deviation"),
+            Self::Deviations(count) | Self::InOrder(count) => (count, "deviation"),
             Self::Faults(count) => (count, "fault"),
         };
         let network = match *self {
-            Self::Deviations(0) | Self::Faults(_) => "no packet is lost or reordered",
-            Self::Deviations(_) => "each lost or late packet is a deviation",
+            Self::Deviations(0) | Self::InOrder(0) | Self::Faults(_) => {
+                "no packet is lost or reordered"
+            }
+            Self::Deviations(_) | Self::InOrder(_) => "each lost or late packet is a deviation",
         };
         let plural = if count == 1 { "" } else { "s" };
-        write!(f, "{count} {noun}{plural}, restricted network: {network}")
+        let order =
+            if matches!(self, Self::InOrder(_)) { "background work in order, " } else { "" };
+        write!(f, "{order}{count} {noun}{plural}, restricted network: {network}")
     }
 }
 
@@ -163,15 +184,40 @@ pub(crate) struct Bounded<C> {
     cluster: C,
     deviations: u8,
     allows_only_faults: bool,
+    orders_chores: bool,
 }
 
 impl<C: Cluster> Bounded<C> {
     pub(crate) fn new(cluster: C, bound: Bound) -> Self {
         let (deviations, allows_only_faults) = match bound {
-            Bound::Deviations(count) => (count, false),
+            Bound::Deviations(count) | Bound::InOrder(count) => (count, false),
             Bound::Faults(count) => (count, true),
         };
-        Self { cluster, deviations, allows_only_faults }
+        let orders_chores = matches!(bound, Bound::InOrder(_));
+        Self { cluster, deviations, allows_only_faults, orders_chores }
+    }
+
+    /// Removes all chores from `events`, except the first that achieves something.
+    fn keep_first_chore(&self, state: &State<C>, events: &mut Vec<(Kind, u8, C::Event)>) {
+        let mut chores = events.extract_if(.., |it| it.0 == Kind::Chore).collect::<Vec<_>>();
+        chores.retain(|_| state.network.next().is_none());
+        let achieves = |(_, node, event): &(Kind, u8, C::Event)| {
+            let (mut after, mut before) = (state.clone(), of_value(state, Width::Narrow));
+            // A chore may have to be repeated before the outline shows its effect.
+            for _ in 0..3 {
+                self.cluster.play(&mut after, *node, event.clone());
+                let hash = of_value(&after, Width::Narrow);
+                if std::mem::replace(&mut before, hash) == hash {
+                    break;
+                }
+                let is_news = self.cluster.outline(&after) != self.cluster.outline(state);
+                if is_news || after.violated != state.violated {
+                    return true;
+                }
+            }
+            false
+        };
+        events.extend(chores.into_iter().find(achieves));
     }
 
     /// Builds the catalog entry for a cluster whose replicas are [`Raft`]s. `nodes` is the number
@@ -201,10 +247,10 @@ impl<C: Cluster> Bounded<C> {
                 Action::Deliver(it) | Action::DeliverLate(it) => (it.to, Some(it.from)),
             })
             .reliable(|action| {
-                matches!(action, Action::Happen(Kind::Fair, ..) | Action::Deliver(_))
+                matches!(action, Action::Happen(Kind::Fair | Kind::Chore, ..) | Action::Deliver(_))
             })
             .fairness(|action| match action {
-                Action::Happen(Kind::Fair, node, event) => {
+                Action::Happen(Kind::Fair | Kind::Chore, node, event) => {
                     Fairness::weak((node, format!("{event:?}")))
                 }
                 Action::Deliver(_) => Fairness::weak("the next packet arrives"),
@@ -234,7 +280,11 @@ impl<C: Cluster> Model for Bounded<C> {
             }
             None => actions.extend(state.network.late().cloned().map(Action::DeliverLate)),
         }
-        let events = self.cluster.events(state).into_iter();
+        let mut events = self.cluster.events(state);
+        if self.orders_chores {
+            self.keep_first_chore(state, &mut events);
+        }
+        let events = events.into_iter();
         let is_in_time = !self.allows_only_faults || state.network.next().is_none();
         let allowed =
             events.filter(|it| if it.0 == Kind::Fault { may_deviate } else { is_in_time });

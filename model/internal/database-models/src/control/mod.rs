@@ -8,6 +8,7 @@
 //! A group is modeled as one atomic log, which the Raft models justify. Like Raft, it refuses a
 //! removal that would leave too few copies.
 
+mod walk;
 mod world;
 
 use ringleader_core::ids::Tick;
@@ -32,6 +33,7 @@ struct Budget {
     mutes: u8,
     kills: u8,
     wipes: u8,
+    halts: u8,
     pauses: u8,
     drains: u8,
     stalls: u8,
@@ -69,6 +71,8 @@ enum Action {
     Kill(NodeId),
     /// The node restarts with an empty store.
     Wipe(NodeId),
+    /// The node's replica of the first group halts, for example because its data is damaged.
+    Halt(NodeId),
     Pause(NodeId),
     Resume(NodeId),
     Drain(NodeId),
@@ -86,7 +90,7 @@ enum Action {
 }
 
 /// Whether the planner balances the load across the nodes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rebalancing {
     Off,
     On,
@@ -109,6 +113,8 @@ struct Control {
     /// Whether the cluster has no client writes. If so, Raft regards the replica of a dead node as
     /// up to date, and refuses no removal.
     is_quiet: bool,
+    /// Whether the control group is modeled too. It follows the home group.
+    has_control_group: bool,
     rebalancing: Rebalancing,
     /// The nodes that faults may strike. The other nodes are equivalent to these by symmetry.
     victims: &'static [u64],
@@ -187,23 +193,8 @@ impl Control {
             })
     }
 
-    fn must_be_balanced(&self, world: &World) -> bool {
-        self.rebalancing != Rebalancing::Off && world.is_at_rest()
-    }
-}
-
-impl Model for Control {
-    type State = World;
-    type Action = Action;
-
-    fn init_states(&self) -> Vec<World> {
-        vec![World::new(self)]
-    }
-
-    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
-        if world.now >= ROUNDS_MAX {
-            return;
-        }
+    /// Lists the actions that the budget still allows.
+    fn offer(&self, world: &World, actions: &mut Vec<Action>) {
         let left = world.budget;
         let mut offer = |is_possible: bool, action| actions.extend(is_possible.then_some(action));
         offer(!world.is_idle, Action::Round);
@@ -229,6 +220,7 @@ impl Model for Control {
             offer(runs && left.mutes > 0, Action::RoundWithout(node));
             offer(runs && may_kill && left.kills > 0, Action::Kill(node));
             offer(runs && left.wipes > 0, Action::Wipe(node));
+            offer(runs && left.halts > 0, Action::Halt(node));
             offer(runs && left.pauses > 0, Action::Pause(node));
             offer(world.paused == Some(node), Action::Resume(node));
             offer(runs && left.fills > 0, Action::Fill(node));
@@ -238,6 +230,25 @@ impl Model for Control {
                 left.elections > 0 && world.may_take_over(group, node),
                 Action::Elect(group, node),
             );
+        }
+    }
+
+    fn must_be_balanced(&self, world: &World) -> bool {
+        self.rebalancing != Rebalancing::Off && self.start != Start::Home && world.is_at_rest()
+    }
+}
+
+impl Model for Control {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World::new(self)]
+    }
+
+    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        if world.now < ROUNDS_MAX {
+            self.offer(world, actions);
         }
     }
 
@@ -294,7 +305,8 @@ impl Model for Control {
 }
 
 pub(crate) fn specs() -> Vec<Spec> {
-    [without_rebalancing(), with_rebalancing(), with_disks_and_copies()].concat()
+    [without_rebalancing(), with_rebalancing(), with_disks_and_copies(), vec![walk::spec()]]
+        .concat()
 }
 
 fn spec(
@@ -314,6 +326,7 @@ fn model(start: Start, victims: &'static [u64], budget: Budget) -> Control {
         loads: &[0],
         small_disks: &[],
         is_quiet: false,
+        has_control_group: false,
         rebalancing,
         victims,
         budget,

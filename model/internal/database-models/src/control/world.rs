@@ -2,6 +2,8 @@
 
 mod disks;
 mod placement;
+mod requests;
+mod views;
 
 pub(super) use disks::REPLICA_BYTES;
 
@@ -86,9 +88,20 @@ struct Node {
 
 impl Node {
     fn new(id: NodeId, store: u64, zone: &'static str, home_groups: u32) -> Self {
-        let agent = Agent::new(id, NodeInfo::new(store, zone), store);
+        Self::with(id, Self::info(id, store, zone), zone, home_groups)
+    }
+
+    /// Describes a node that has the address of node `id`.
+    fn info(id: NodeId, store: u64, zone: &str) -> NodeInfo {
+        let mut info = NodeInfo::new(store, zone);
+        info.peer_address = id.to_string();
+        info
+    }
+
+    fn with(id: NodeId, info: NodeInfo, zone: &'static str, home_groups: u32) -> Self {
+        let store = info.store;
         Self {
-            agent,
+            agent: Agent::new(id, info, store),
             registry: Registry::recover(id, store, home_groups, []),
             store,
             zone,
@@ -129,6 +142,8 @@ pub(super) struct World {
     pub(super) delayed: Vec<(NodeId, Orders)>,
     pub(super) paused: Option<NodeId>,
     muted: Option<NodeId>,
+    /// The node whose replica of the first group has halted, and that replica's serial number.
+    halted: Option<(NodeId, u64)>,
     pub(super) is_stalled: bool,
     /// Whether further rounds change nothing.
     pub(super) is_idle: bool,
@@ -182,9 +197,18 @@ impl World {
                     node.registry.fork(&initial_config);
                 }
                 let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
-                planner.discover(id, GroupRecord::new(peer_list, Some(extent)));
+                planner.discover(id, GroupRecord::new(peer_list.clone(), Some(extent)));
             }
             group.log.term += 1;
+            if model.has_control_group {
+                let mut control = Group { deposed: None, ..group.clone() };
+                (control.log.owned, control.log.defines_table) = (None, false);
+                let config =
+                    InitialConfig::new(GroupId::CONTROL, peer_list.clone(), control.log.members);
+                nodes.values_mut().for_each(|node| _ = node.registry.fork(&config));
+                planner.discover(GroupId::CONTROL, GroupRecord::new(peer_list, None));
+                groups.insert(GroupId::CONTROL, control);
+            }
             groups.insert(id, group);
         }
         Self {
@@ -197,6 +221,7 @@ impl World {
             delayed: Vec::new(),
             paused: None,
             muted: None,
+            halted: None,
             is_stalled: false,
             is_idle: false,
             wants_fork: false,
@@ -253,6 +278,11 @@ impl World {
                     .entry(node)
                     .and_modify(|it| *it = Node::new(node, it.store + 100, it.zone, 0));
             }
+            Action::Halt(node) => {
+                left.halts -= 1;
+                let record = self.nodes[&node].registry.record(self.first_group());
+                self.halted = record.map(|it| (node, it.seat.serial));
+            }
             Action::Pause(node) => (left.pauses, self.paused) = (left.pauses - 1, Some(node)),
             Action::Resume(_) => self.paused = None,
             Action::Drain(node) => {
@@ -297,7 +327,20 @@ impl World {
 
     /// Returns the slot of the group's replica on a node, if the node is running.
     fn slot(&self, group: GroupId, node: NodeId) -> Option<ReplicaId> {
-        self.nodes[&node].registry.record(group).filter(|_| self.runs(node)).map(|it| it.seat.slot)
+        let runs = self.runs(node) && !self.has_halted(group, node);
+        self.nodes[&node].registry.record(group).filter(|_| runs).map(|it| it.seat.slot)
+    }
+
+    fn has_halted(&self, group: GroupId, node: NodeId) -> bool {
+        self.halted.is_some_and(|(at, serial)| {
+            let record = self.nodes[&node].registry.record(group);
+            (at, group) == (node, self.first_group())
+                && record.is_some_and(|it| it.seat.serial == serial)
+        })
+    }
+
+    pub(super) fn nodes_count(&self) -> usize {
+        self.nodes.len()
     }
 
     fn running(&self, group: GroupId) -> ReplicaSet {
@@ -473,6 +516,7 @@ impl World {
 
     fn replica_report(&self, node: NodeId, id: GroupId, peer_list: u64) -> ReplicaReport {
         let mut report = ReplicaReport::new(id, peer_list);
+        report.is_halted = self.has_halted(id, node);
         let Some(group) = self.groups.get(&id) else { return report };
         report.committed_members = Some(LogIndex(group.known.get(&node).copied().unwrap_or(0)));
         let Some(log) = self.led_log(id, node) else { return report };
@@ -630,7 +674,9 @@ impl World {
     /// Checks `CONTROL-12`: every group has the desired number of voters, and all of them are
     /// working storage replicas.
     pub(super) fn has_its_copies(&self) -> bool {
-        self.groups.keys().all(|&id| self.is_whole(id))
+        let is_deleted =
+            |id| self.stored.groups.get(id).is_some_and(|it| it.phase == Phase::Deleted);
+        self.groups.keys().all(|id| is_deleted(id) || self.is_whole(*id))
     }
 
     /// Checks `CONTROL-13`: a majority of every group's voters is running.
@@ -657,7 +703,7 @@ impl World {
         let is_in_order = |(&id, group): (&GroupId, &Group)| {
             let running = self.running(id);
             let Some(record) = self.stored.groups.get(&id) else { return false };
-            if self.seen.drop && !id.is_home() || Some(id) == self.seen.replaced {
+            if self.seen.drop && id >= GroupId::FIRST_PARTITION || Some(id) == self.seen.replaced {
                 return running.size() == 0;
             }
             let members = group.log.members;
@@ -666,10 +712,11 @@ impl World {
                 && (id.is_home() || running == members.voters && owned == group.log.owned)
                 && record.task == Task::Idle
         };
+        let groups = self.groups.keys().filter(|it| **it != GroupId::CONTROL).count();
         let forks = usize::from(self.wants_fork) + usize::from(self.seen.replaced.is_some());
         self.groups.iter().all(is_in_order)
             && self.stored.nodes.values().all(|it| it.state != NodeState::Draining)
-            && (self.seen.drop || self.groups.len() == self.origin.len() + forks)
+            && (self.seen.drop || groups == self.origin.len() + forks)
     }
 }
 

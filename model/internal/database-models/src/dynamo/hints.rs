@@ -71,7 +71,7 @@ impl Model for Hints {
 
     fn init_states(&self) -> Vec<State> {
         let (table, quorums) = setting((2, 1, 1), Conflicts::Siblings, true);
-        let ring = Scenario { nodes: 3, ..Scenario::default() }.ring(false);
+        let ring = Scenario { nodes: 3, ..Scenario::default() }.ring();
         let layout = Arc::new(Layout::new(ring).with_table(table));
         let node = |at| {
             let (member, mut storage) = (Scenario::member(at), MemoryStorage::default());

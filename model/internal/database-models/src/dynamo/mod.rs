@@ -2,17 +2,21 @@
 
 mod catalog;
 mod counters;
+mod features;
 mod gossip;
 mod hints;
 mod history;
 mod merkle;
 mod observed;
+mod ring;
 mod scenario;
+mod walk;
 mod world;
 
 pub use catalog::catalog;
+pub(crate) use features::family;
 pub use observed::Event;
-pub use scenario::{Entry, Scenario};
+pub use scenario::{Cue, Entry, Scenario};
 pub use world::{Packet, Step, World};
 
 use ringleader_engine::Spec;
@@ -20,6 +24,7 @@ use ringleader_engine::Spec;
 pub(crate) fn specs() -> Vec<Spec> {
     let mut specs: Vec<Spec> = catalog().into_iter().map(Entry::build).collect();
     specs.extend([counters::spec(), gossip::spec(), hints::spec(), merkle::spec()]);
+    specs.extend([ring::spec(), walk::spec()]);
     specs
 }
 

@@ -8,7 +8,7 @@ use ringleader_protocols::dynamo::{
     Conflicts, Input, Message, Object, Output, Quorums, Record, Table, Timer,
 };
 
-/// The maximum number of calls that a world can track. `TIMERS_MAX` is the same limit for timers.
+/// The number of calls in a random scenario. `TIMERS_MAX` is the same for timers.
 const CALLS_MAX: usize = 8;
 const TIMERS_MAX: usize = 16;
 
@@ -35,14 +35,15 @@ pub enum Event {
 impl Scenario {
     /// Returns this scenario with event recording turned on, or `None` if the proofs do not cover
     /// it. They cover strict quorums with fixed owners, in a table that is strong or keeps
-    /// siblings, without tombstone collection.
+    /// siblings, without tombstone collection or tight limits.
     #[must_use]
     pub fn observed(self) -> Option<Self> {
-        let is_covered = self.settings.iter().all(|(table, quorums)| {
-            !quorums.sloppy && matches!(table.conflicts, Conflicts::Siblings | Conflicts::Strong)
-        });
-        (is_covered && self.change.is_none() && self.waits == 0)
-            .then_some(Self { is_observed: true, ..self })
+        let is_covered = !self.is_tight
+            && self.settings.iter().all(|(table, quorums)| {
+                !quorums.sloppy
+                    && matches!(table.conflicts, Conflicts::Siblings | Conflicts::Strong)
+            });
+        (is_covered && self.script.is_empty()).then_some(Self { is_observed: true, ..self })
     }
 
     /// Returns a random observed scenario with at most `owners_max` owners and R + W > N. The

@@ -31,7 +31,7 @@ pub(super) struct Control {
     /// The parent of each forked group.
     pub(super) parents: BTreeMap<GroupId, GroupId>,
     /// The remaining steps of each plan. Plans run concurrently.
-    pub(super) plans: Vec<&'static [Step]>,
+    pub(super) plans: Vec<Vec<Step>>,
     /// Whether the current split has been ordered before.
     is_retry: bool,
 }
@@ -57,23 +57,30 @@ fn settled_leader(state: &World, group: GroupId) -> Option<(u8, &Group<Command>)
     leader(state, group).filter(|(_, raft)| raft.commit() == raft.log().last())
 }
 
-/// Returns whether a step has taken effect. Always false for a change of a peer list, which is
+/// Returns whether a step has taken effect, or another plan has made it pointless. An `Unlist` is
 /// removed from its plan as soon as it is taken.
 pub(super) fn has_ended(state: &World, step: Step) -> bool {
     match step {
         Step::Split(_, _, child) => leader(state, child).is_some(),
+        Step::Change(group, Change::Add(slot) | Change::AddLog(slot))
+            if state.nodes.control.peer_lists[&group].in_slot(slot).is_none() =>
+        {
+            true
+        }
+        Step::List(group, node, _) => {
+            state.nodes.control.peer_lists[&group].on_node(NodeId(node.into())).is_some()
+        }
         Step::Change(group, change) => settled_leader(state, group)
             .is_some_and(|(_, raft)| change.applied_to(raft.members()).is_none()),
-        Step::List(..) | Step::Unlist(..) => false,
+        Step::Unlist(..) => false,
     }
 }
 
 /// Drops the steps that have ended.
 pub(super) fn observe(state: &mut World) {
     for plan in 0..state.nodes.control.plans.len() {
-        if state.nodes.control.plans[plan].first().is_some_and(|step| has_ended(state, *step)) {
-            let steps = &mut state.nodes.control.plans[plan];
-            *steps = &steps[1..];
+        while state.nodes.control.plans[plan].first().is_some_and(|step| has_ended(state, *step)) {
+            state.nodes.control.plans[plan].remove(0);
         }
     }
 }
@@ -103,8 +110,8 @@ pub(super) fn is_due(state: &World, step: Step) -> bool {
 pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
     order(state, step);
     if matches!(step, Step::List(..) | Step::Unlist(..)) {
-        let steps = &mut state.nodes.control.plans[plan];
-        *steps = &steps[1..];
+        state.nodes.control.plans[plan].remove(0);
+        observe(state);
     }
 }
 

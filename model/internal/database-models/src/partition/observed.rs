@@ -1,11 +1,12 @@
 //! An interface to the partition models for a caller that drives their steps itself and reads the
 //! facts of each step.
 
-use super::FAMILIES;
+use super::features;
 use super::journal::{Fact, Holder, Journal};
 use super::world::{Event, Packet, Partitions};
 use crate::cluster::{Action, Bounded, State};
 use crate::pins;
+use ringleader_engine::Tier;
 use ringleader_engine::search::fingerprint::{Fingerprint, Width, of_value};
 use stateright::Model;
 
@@ -27,15 +28,14 @@ pub struct Run(State<Partitions>);
 pub struct Edge(Action<Event, Packet>);
 
 impl Observed {
-    /// Returns the models in which the control plane splits a group or changes its members.
+    /// Returns the models of the quick tier.
     pub fn all() -> impl Iterator<Item = Self> {
-        FAMILIES.iter().filter(|family| !family.model.plans.is_empty()).flat_map(|family| {
-            family.names.iter().map(|&(name, bound, _)| Self {
-                name,
-                states: pins::of(name),
-                scenario: family.model,
-                model: Bounded::new(family.model, bound),
-            })
+        let quick = features::models().into_iter().filter(|it| it.3 == Tier::Quick);
+        quick.map(|(name, scenario, bound, _)| Self {
+            name,
+            states: pins::of(name),
+            model: Bounded::new(scenario.clone(), bound),
+            scenario,
         })
     }
 

@@ -6,9 +6,9 @@
 
 use super::client::Operation;
 use super::content::Command;
+use super::control;
 use super::node::{Envelope, Node, Options, Output};
 use super::world::{Partitions, UNHEARD, column};
-use super::{PLAIN, control};
 use crate::cluster::{Cluster, State};
 use ringleader_core::group::{Durable, Group, Message, Request, Timer};
 use ringleader_core::ids::{ReplicaId, RequestId, Term};
@@ -28,7 +28,7 @@ const LAST_KEPT: u128 = 10;
 /// clients have these scripts.
 #[must_use]
 pub fn start(clients: &'static [&'static [Operation]]) -> (Vec<Host>, Observer) {
-    let model = Partitions { options: Options::Bare, plans: &[], clients, ..PLAIN };
+    let model = Partitions { options: Options::Bare, clients, ..Partitions::PLAIN };
     let mut state = model.start();
     let hosts = state.nodes.all.drain(..).map(|node| Host(Node::clone(&node))).collect();
     (hosts, Observer { state, orders: 0 })
@@ -222,10 +222,7 @@ impl Observer {
         let leader = |group| host.0.raft(group).filter(|it| it.is_leader());
         let clients = self.state.nodes.clients.iter().enumerate().filter_map(|(number, client)| {
             let group = client.target().filter(|&it| leader(it).is_some())?;
-            Some((
-                Partitions::request_id(number, client),
-                Call::Client(number, group, client.script[0]),
-            ))
+            Some((client.request_id(), Call::Client(number, group, client.script[0])))
         });
         // The control plane bases each order on the state that it saw at the start, but a repeated
         // order uses a different split point.
@@ -280,13 +277,9 @@ impl Observer {
         self.state.nodes.clients.iter().take_while(|it| it.script.is_empty()).count()
     }
 
-    /// Returns whether every client has learned of the child and then finished.
+    /// Returns the number of clients that have learned of the child.
     #[must_use]
-    pub fn has_served_all_by_the_child(&self) -> bool {
-        self.state
-            .nodes
-            .clients
-            .iter()
-            .all(|it| it.script.is_empty() && it.owners != Owners::new(PARENT))
+    pub fn redirected(&self) -> usize {
+        self.state.nodes.clients.iter().filter(|it| it.owners != Owners::new(PARENT)).count()
     }
 }

@@ -1,13 +1,14 @@
 //! The properties of all partition models, and the history that is needed to check them.
 
 use super::content::{Applied, Content, Value};
+use super::control::Step;
 use super::node::View;
 use super::world::{Partitions, ROOT, TERM_MAX, column, leader};
 use crate::cluster::{Bounded, State};
 use ringleader_core::group::Membership;
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::quorum::{Quorum, ReplicaSet};
-use ringleader_protocols::host::{GroupId, Origin, PeerId};
+use ringleader_protocols::host::{GroupId, Member, Origin, PeerId, PeerList};
 use ringleader_protocols::keyspace::range::Token;
 use stateright::Property;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,11 +17,9 @@ use std::sync::Arc;
 type World = State<Partitions>;
 type Of = Property<Bounded<Partitions>>;
 
-/// A situation that some run must reach, or the model would not test what it claims to.
-pub(super) type Witness = (&'static str, fn(&Bounded<Partitions>, &World) -> bool);
-
 /// The tokens that are checked. They include both sides of every split point.
-const TOKENS: [u128; 10] = [0, 10, 11, 12, 20, 21, 22, 30, 31, u128::MAX];
+pub(super) const TOKENS: [u128; 15] =
+    [0, 9, 10, 11, 12, 13, 14, 19, 20, 21, 22, 29, 30, 31, u128::MAX];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct History {
@@ -134,20 +133,28 @@ fn leaders_count_real_copies(state: &World) -> bool {
     })
 }
 
-/// Checks `SNAPSHOT-8` for the first partition: every election quorum includes a replica whose
-/// durable state covers all trimmed entries.
+/// Checks `SNAPSHOT-8` for the first partition, while it has its first members: every election
+/// quorum includes a replica whose durable state covers all trimmed entries.
 fn every_quorum_has_what_is_trimmed(state: &World) -> bool {
     let replicas = || state.nodes.all.iter().filter_map(|it| Some((it, it.replicas.get(&ROOT)?)));
     let trimmed = replicas().map(|(_, it)| it.raft.disk.log.start().index).max();
     let lacking = replicas().filter(|(node, _)| Some(node.durable.views[&ROOT].0) < trimmed);
     let lacking: ReplicaSet = lacking.map(|(_, it)| it.record.seat.slot).collect();
-    !Quorum::Election.is_met(lacking, state.nodes.control.peer_lists[&ROOT].membership().voters)
+    let peer_list = &state.nodes.control.peer_lists[&ROOT];
+    peer_list.version > 1
+        || replicas().any(|it| it.1.raft.group.members_index() > LogIndex::ZERO)
+        || !Quorum::Election.is_met(lacking, peer_list.membership().voters)
 }
 
-/// Returns whether the goal of `PROGRESS-3` is reached: every client has finished, and every
-/// partition has a leader whose voters on working nodes have its whole log.
+/// Returns whether the goal of `PROGRESS-3` is reached: every client has finished, every partition
+/// has a leader whose voters on working nodes have its whole log, and no such node keeps a replica
+/// that was removed.
 pub(super) fn is_served(state: &World) -> bool {
-    let works = |id: u8| state.network.is_connected(id) && state.nodes.wiped != Some(id);
+    let works = |id: u8| works(state, id);
+    let is_listed = |id: u8| {
+        let mut replicas = state.nodes.all[usize::from(id)].replicas.iter();
+        replicas.all(|(group, it)| it.record.roster == state.nodes.control.peer_lists[group])
+    };
     let is_whole = |group: GroupId| {
         let Some((_, leader)) = leader(state, group) else { return false };
         let members = state.nodes.control.peer_lists[&group].members.iter();
@@ -159,6 +166,7 @@ pub(super) fn is_served(state: &World) -> bool {
     };
     state.nodes.clients.iter().all(|client| client.script.is_empty())
         && state.nodes.history.latest().all(|(group, _)| is_whole(group))
+        && state.nodes.ids().filter(|id| works(*id)).all(is_listed)
 }
 
 /// Returns whether two terms are still in reserve for reaching the goal.
@@ -167,19 +175,40 @@ pub(super) fn has_terms_left(state: &World) -> bool {
     replicas.all(|it| it.raft.group.term() <= Term(TERM_MAX.0 - 2))
 }
 
-pub(super) const TRIMS_PAST_THE_ABSENT: Witness = ("a log is trimmed past node 2", |_, state| {
-    let log = |id: usize| &state.nodes.all[id].replicas[&ROOT].raft.disk.log;
-    log(0).start().index > log(2).last()
-});
+/// Returns whether the nodes that work are enough for every group: they hold a majority of each
+/// configuration that a replica knows, and the group's state.
+pub(super) fn has_quorums(state: &World) -> bool {
+    let peer_lists = &state.nodes.control.peer_lists;
+    let has_quorum = |(group, peer_list): (&GroupId, &PeerList)| {
+        let working = peer_list.members.iter().filter(|it| works(state, column(it.node)));
+        let slots: ReplicaSet = working.clone().map(|it| it.slot).collect();
+        let mut replicas = state.nodes.all.iter().filter_map(|it| it.raft(*group));
+        let has_state = |member: &Member| {
+            let view = state.nodes.on(member.node).live.views.get(group);
+            !member.is_log_replica() && view.is_some_and(|it| it.1.descriptor.is_some())
+        };
+        // A replica that was created empty leaves itself out of its first configuration.
+        replicas
+            .all(|it| it.log().last() == LogIndex::ZERO || Quorum::both_are_met(slots, it.voters()))
+            && Quorum::both_are_met(slots, peer_list.membership().voters)
+            && working.clone().any(has_state)
+    };
+    state.nodes.ids().all(|id| works(state, id)) || peer_lists.iter().all(has_quorum)
+}
 
-pub(super) const SKIPS_THE_SPLIT: Witness =
-    ("node 2 skips the split, and joins the child", |_, state| {
-        let node = &state.nodes.all[2];
-        node.replicas.iter().any(|(group, it)| {
-            matches!(it.record.origin, Origin::Empty(_))
-                && node.live.views[group].0 > LogIndex::ZERO
-        })
-    });
+fn works(state: &World, id: u8) -> bool {
+    state.network.is_connected(id) && state.nodes.wiped != Some(id)
+}
+
+type Invariant = (&'static str, fn(&World) -> bool);
+
+/// The properties that are checked in each state. The others are checked during steps.
+pub(super) const INVARIANTS: [Invariant; 4] = [
+    ("OWNER-1", |state| state.nodes.history.no_token_has_two_owners()),
+    ("OWNER-2", |state| state.nodes.history.owners_have_every_value()),
+    ("MATCH-1", leaders_count_real_copies),
+    ("SNAPSHOT-8", every_quorum_has_what_is_trimmed),
+];
 
 pub(super) fn all(model: &Partitions) -> Vec<Of> {
     let mut properties = vec![
@@ -192,14 +221,29 @@ pub(super) fn all(model: &Partitions) -> Vec<Of> {
         Of::always("REGISTRY-1", |_, state| state.upholds("REGISTRY-1")),
         Of::always("COMMIT-3", |_, state| state.upholds("COMMIT-3")),
         Of::always("MATCH-1", |_, state| leaders_count_real_copies(state)),
-        Of::sometimes("every plan and every client finishes", |_, state| {
-            state.nodes.control.plans.iter().all(|plan| plan.is_empty()) && is_served(state)
+        Of::always("SNAPSHOT-8", |_, state| every_quorum_has_what_is_trimmed(state)),
+        Of::sometimes("every split and every client finishes", |_, state| {
+            let mut steps = state.nodes.control.plans.iter().flatten();
+            !steps.any(|it| matches!(it, Step::Split(..))) && is_served(state)
         }),
     ];
-    if model.has_absent_node {
-        properties
-            .push(Of::always("SNAPSHOT-8", |_, state| every_quorum_has_what_is_trimmed(state)));
+    // With a log replica, the absent node holds the second copy, so no log is trimmed past it.
+    if model.has_absent_node && !model.has_log_replica {
+        properties.push(Of::sometimes(
+            "node 2 skips the split, and joins the child",
+            |_, state| {
+                let node = &state.nodes.all[2];
+                node.replicas.iter().any(|(group, it)| {
+                    matches!(it.record.origin, Origin::Empty(_))
+                        && node.live.views[group].0 > LogIndex::ZERO
+                })
+            },
+        ));
     }
-    properties.extend(model.witnesses.iter().map(|&(name, holds)| Of::sometimes(name, holds)));
+    if model.plans.iter().flatten().any(|it| matches!(it, Step::Change(ROOT, _))) {
+        properties.push(Of::sometimes("the parent's members change", |_, state| {
+            leader(state, ROOT).is_some_and(|it| it.1.members_index() > LogIndex::ZERO)
+        }));
+    }
     properties
 }

@@ -4,19 +4,21 @@
 //! moment. Clients send requests for any key to any replica. The control plane splits groups
 //! repeatedly while it also adds and removes their members.
 
-use super::PLAIN;
-use super::client::Operation;
+use super::client::{Client, Operation};
 use super::content::Value;
 use super::control::{self, Step};
 use super::journal::{Fact, Holder, Journal};
 use super::node::Options;
+use super::properties;
 use super::world::{CONTROL, Event, Fault, Packet, Partitions, ROOT, UNHEARD, leader, name_of};
-use crate::cluster::{Cluster, Letter, State};
+use crate::cluster::{self, Cluster, Letter, State};
+use crate::seeded::pick;
 use ringleader_core::group::{Change, Group, Request, Timer};
-use ringleader_core::ids::{ReplicaId, RequestId, Tick};
+use ringleader_core::ids::{ReplicaId, Term, Tick};
 use ringleader_core::machine::Input;
 use ringleader_engine::search::random::Random;
 use ringleader_protocols::host::{GroupId, NodeId};
+use ringleader_protocols::keyspace::Owners;
 use std::collections::{BTreeMap, VecDeque};
 
 const NODES: u8 = 4;
@@ -24,18 +26,23 @@ const NODES: u8 = 4;
 const LETTERS_MAX: usize = 64;
 /// The maximum number of packets that one step delivers in order.
 const BURST_MAX: usize = 24;
+/// The number of requests that may be open at once.
+const CLIENTS: usize = 4;
+/// The rounds of background work within which the cluster must recover once the faults end.
+const ROUNDS_MAX: usize = 40;
 
 /// The state of a walk.
+#[derive(Clone)]
 pub struct Walk {
-    scenario: Partitions,
-    state: State<Partitions>,
+    pub(super) scenario: Partitions,
+    pub(super) state: State<Partitions>,
     /// The packets in flight, oldest first.
     letters: VecDeque<Letter<Packet>>,
     /// The remaining steps of each group's current membership change.
     tasks: BTreeMap<GroupId, Vec<Step>>,
     /// The number of group ids given out so far. `requests` is the same for request ids.
     groups: u64,
-    requests: u64,
+    requests: usize,
     last_value: Value,
     /// The average number of steps per fault.
     calm: usize,
@@ -69,9 +76,14 @@ enum Kind {
     Continue(GroupId),
 }
 
-fn pick<T>(random: &mut Random, items: impl IntoIterator<Item = T>) -> Option<T> {
-    let mut items: Vec<T> = items.into_iter().collect();
-    (!items.is_empty()).then(|| items.swap_remove(random.below(items.len())))
+impl Move {
+    /// Returns the node at which the step happens, if it happens at only one.
+    pub(super) fn node(&self) -> Option<u8> {
+        let (Kind::Happen(id, _) | Kind::Ask(id, ..) | Kind::Transfer(id, ..)) = self.0 else {
+            return None;
+        };
+        Some(id)
+    }
 }
 
 impl Walk {
@@ -85,21 +97,24 @@ impl Walk {
     /// walks use the server's Raft options.
     #[must_use]
     pub fn start(random: &mut Random) -> (Self, Vec<(Holder, Fact)>) {
+        let mut walk = Self::new(random, Journal::KEPT);
+        let facts = walk.state.nodes.journal.take();
+        (walk, facts)
+    }
+
+    pub(super) fn new(random: &mut Random, journal: Journal) -> Self {
         let scenario = Partitions {
             nodes: NODES,
             options: [Options::Small, Options::Server][random.below(2)],
             has_log_replica: random.below(4) == 0,
-            plans: &[],
-            ..PLAIN
+            clients: &[&[] as &[_]; CLIENTS],
+            term_max: Term(u64::MAX),
+            ..Partitions::PLAIN
         };
-        let mut state = scenario.start_with(Journal::KEPT);
-        let facts = state.nodes.journal.take();
+        let state = scenario.start_with(journal);
         let (letters, tasks, calm) =
             (VecDeque::new(), BTreeMap::new(), [5, 12, 30][random.below(3)]);
-        (
-            Self { scenario, state, letters, tasks, groups: 1, requests: 0, last_value: 0, calm },
-            facts,
-        )
+        Self { scenario, state, letters, tasks, groups: 1, requests: 0, last_value: 0, calm }
     }
 
     /// Chooses a random step. Returns `None` if the chosen kind of step is not possible.
@@ -169,7 +184,9 @@ impl Walk {
                     .map(|it| Kind::Happen(it.0, Event::Timer(it.1, Timer::Election)))
             }
             _ => {
-                let (id, group, _) = pick(random, leaders())?;
+                let asks_any = random.below(8) == 0;
+                let asked = self.replicas().filter(|it| asks_any || it.2.is_leader());
+                let (id, group, _) = pick(random, asked)?;
                 // Choose any key one time in three, and otherwise a key that this replica believes
                 // it owns.
                 let content = &self.state.nodes.all[usize::from(id)].live.views[&group].1;
@@ -253,7 +270,13 @@ impl Walk {
             Kind::Ask(id, group, operation) => {
                 self.requests += 1;
                 self.last_value += u8::from(matches!(operation, Operation::Put(..)));
-                Partitions::ask(&mut self.state, (id, group), RequestId(self.requests), operation);
+                // The request replaces the oldest one, and inherits what its router has learned.
+                let number = self.requests % CLIENTS;
+                let client = &mut self.state.nodes.clients[number];
+                *client = Client::new(&[operation], self.requests as u64, client.owners.clone());
+                let (_, request) = Partitions::begin_attempt(&mut self.state, number, id);
+                self.state.nodes.clients[number].waits_for = Some((id, group));
+                Partitions::ask(&mut self.state, (id, group), request, operation);
             }
             Kind::Transfer(id, group, to) => {
                 let input = Input::Request { id: UNHEARD, request: Request::Transfer { to } };
@@ -269,6 +292,47 @@ impl Walk {
             }
             Kind::Begin(group, ref steps) => drop(self.tasks.insert(group, steps.clone())),
             Kind::Continue(group) => self.continue_task(group),
+        }
+    }
+
+    /// Ends the faults, and runs the background work until a new router has read every item.
+    pub(super) fn recover(&mut self) {
+        self.letters.clear();
+        self.state.network.isolated = None;
+        let reads = [10, 20, 30].map(Operation::Get);
+        *self.state.nodes.clients = vec![Client::new(&reads, 1 << 32, Owners::new(ROOT))];
+        for _ in 0..ROUNDS_MAX {
+            let groups: Vec<_> = self.tasks.keys().copied().collect();
+            for group in groups {
+                self.continue_task(group);
+                self.scenario.settle(&mut self.state);
+            }
+            let leaders: Vec<_> =
+                self.replicas().filter(|it| it.2.is_leader()).map(|it| (it.0, it.1)).collect();
+            for (id, group) in leaders {
+                self.scenario.play(&mut self.state, id, Event::Timer(group, Timer::Transfer));
+            }
+            for (kind, id, event) in self.scenario.events(&self.state) {
+                // An earlier event of this round may have made this one needless.
+                let is_due = match event {
+                    Event::Timer(group, Timer::Election) => {
+                        self.state.nodes.all[usize::from(id)].raft(group).is_some()
+                            && leader(&self.state, group).is_none()
+                    }
+                    Event::Request(number, operation) => {
+                        let client = &self.state.nodes.clients[number];
+                        let led = client.target().and_then(|it| leader(&self.state, it));
+                        led.is_some_and(|it| it.0 == id) && client.script[0] == operation
+                    }
+                    _ => kind != cluster::Kind::Optional,
+                };
+                if is_due {
+                    self.scenario.play(&mut self.state, id, event);
+                }
+            }
+            if properties::is_served(&self.state) {
+                return;
+            }
         }
     }
 

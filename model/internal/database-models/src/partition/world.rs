@@ -5,17 +5,17 @@ use super::client::{Client, Operation};
 use super::content::{Command, Content};
 use super::control::{self, Control, Step};
 use super::journal::{Fact, Journal};
-use super::node::{Envelope, Node, Options, Output};
-use super::properties::{self, History, Witness};
+use super::node::{Envelope, Node, Options, Output, Replica};
+use super::properties::{self, History};
 use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
 use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
 use ringleader_core::ids::{ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::Input;
+use ringleader_engine::search::fingerprint::{Fingerprint, Width, of_value};
 use ringleader_protocols::host::{GroupId, InitialConfig, Member, NodeId, PeerList};
 use ringleader_protocols::keyspace::range::Token;
 use ringleader_protocols::keyspace::{Descriptor, Owners};
 use stateright::Property;
-use std::collections::BTreeSet;
 
 /// The first partition, on nodes 0 to 2. Node 0 leads it.
 pub(super) const ROOT: GroupId = GroupId::FIRST_PARTITION;
@@ -23,12 +23,12 @@ pub(super) const ROOT: GroupId = GroupId::FIRST_PARTITION;
 pub(super) const CONTROL: u8 = 4;
 /// The id of every node's first store.
 pub(super) const STORE: u64 = 1;
-/// The last term in which a replica may campaign.
+/// The last term in which a replica of an exhaustive model may campaign.
 pub(super) const TERM_MAX: Term = Term(6);
 /// The id of the control plane's requests, whose answers are ignored.
 pub(super) const UNHEARD: RequestId = RequestId(u64::MAX - 1);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Fault {
     Restart,
     /// The node is cut off from the network, and may or may not return.
@@ -37,10 +37,12 @@ pub(super) enum Fault {
     Depose,
     /// The node comes back with a new, empty store.
     Wipe,
+    /// The node hands over every group that it leads.
+    Transfer,
 }
 
 /// The bounds of one model.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Partitions {
     pub(super) nodes: u8,
     pub(super) options: Options,
@@ -48,21 +50,24 @@ pub(super) struct Partitions {
     pub(super) has_log_replica: bool,
     /// Whether node 2 is isolated at the start. Leaders may then give up on that node.
     pub(super) has_absent_node: bool,
-    /// Whether the first step of the first plan, which is a split, is already complete in the
-    /// initial state.
-    pub(super) begins_split: bool,
-    pub(super) faults: &'static [Fault],
-    pub(super) plans: &'static [&'static [Step]],
+    /// The faults, each of which may happen once.
+    pub(super) faults: Vec<Fault>,
+    pub(super) plans: Vec<Vec<Step>>,
     /// The clients' scripts. The clients run one after another, each with a router that initially
     /// knows only the first partition.
     pub(super) clients: &'static [&'static [Operation]],
-    pub(super) witnesses: &'static [Witness],
+    /// The last term in which a replica may campaign.
+    pub(super) term_max: Term,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Nodes {
     pub(super) all: Vec<Shared<Node>>,
     pub(super) wiped: Option<u8>,
+    /// The faults that may still happen.
+    faults: Vec<Fault>,
+    /// Whether the isolated node stays away.
+    is_deposed: bool,
     pub(super) control: Shared<Control>,
     pub(super) clients: Shared<Vec<Client>>,
     pub(super) history: Shared<History>,
@@ -76,6 +81,26 @@ impl Nodes {
 
     pub(super) fn on(&self, node: NodeId) -> &Node {
         &self.all[usize::from(column(node))]
+    }
+
+    /// Describes each replica in a line.
+    pub(super) fn in_words(&self) -> Vec<String> {
+        let of_node = |id: u8| {
+            let node = &self.all[usize::from(id)];
+            node.replicas.iter().map(move |(group, replica)| {
+                let (raft, items) = (&replica.raft.group, &node.live.views[group].1.items);
+                let role = if raft.is_leader() { "leads" } else { "is in" };
+                let (term, commit, last) = (raft.term().0, raft.commit().0, raft.log().last().0);
+                let voters: Vec<_> = raft.voters().iter().map(|it| it.0).collect();
+                let items: Vec<_> = items.iter().map(|(token, value)| (token.0, value)).collect();
+                format!(
+                    "node {id} {role} group {group}: term {term}, {commit} of {last} committed, \
+                     slot {} of {voters:?}, items {items:?}",
+                    replica.record.seat.slot.0
+                )
+            })
+        };
+        self.ids().flat_map(of_node).collect()
     }
 }
 
@@ -132,15 +157,27 @@ fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
     candidates.max_by_key(|(_, raft)| raft.log().end()).map(|(id, _)| id)
 }
 
-/// Returns whether some connected replica has yet to learn that the leader's last entry is
-/// committed.
+/// Returns whether the leader awaits the confirmation of a round, or some connected replica has yet
+/// to learn that the leader's last entry is committed.
 fn has_news(state: &State<Partitions>, group: GroupId, leader: &Group<Command>) -> bool {
     let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
     let mut replicas = connected.filter_map(|id| state.nodes.all[usize::from(id)].raft(group));
-    replicas.any(|raft| raft.commit() < leader.log().last())
+    leader.has_open_round() || replicas.any(|raft| raft.commit() < leader.log().last())
 }
 
 impl Partitions {
+    /// Three nodes, to which nothing happens.
+    pub(super) const PLAIN: Self = Self {
+        nodes: 3,
+        options: Options::Small,
+        has_log_replica: false,
+        has_absent_node: false,
+        faults: Vec::new(),
+        plans: Vec::new(),
+        clients: &[],
+        term_max: TERM_MAX,
+    };
+
     /// Changes a node, and carries out its outputs.
     fn on_node(state: &mut State<Self>, id: u8, change: impl FnOnce(&mut Node, &mut Vec<Output>)) {
         let mut outputs = Vec::new();
@@ -201,12 +238,7 @@ impl Partitions {
         let group = client.owners.at(token).1;
         client.waits_for = Some((id, group));
         client.possible.insert(value);
-        (group, Self::request_id(number, client))
-    }
-
-    /// Returns the id of a client's current request.
-    pub(super) fn request_id(number: usize, client: &Client) -> RequestId {
-        RequestId((100 * number + client.script.len()) as u64)
+        (group, client.request_id())
     }
 
     /// Returns the client that is still waiting for this request, if any.
@@ -215,11 +247,8 @@ impl Partitions {
         at: (u8, GroupId),
         request: RequestId,
     ) -> Option<&mut Client> {
-        let mut clients = state.nodes.clients.iter_mut().enumerate();
-        let asks = |(number, it): &(usize, &mut Client)| {
-            it.waits_for == Some(at) && Self::request_id(*number, it) == request
-        };
-        clients.find(asks).map(|(_, client)| client)
+        let mut clients = state.nodes.clients.iter_mut();
+        clients.find(|it| it.waits_for == Some(at) && it.request_id() == request)
     }
 
     fn fail_requests(state: &mut State<Self>, at: impl Fn((u8, GroupId)) -> bool) {
@@ -255,9 +284,9 @@ impl Partitions {
         let (raft, is_connected) = (&replica.raft.group, state.network.is_connected(id));
         if !raft.is_leader() {
             let is_led = leader(state, group).is_some_and(|(_, it)| it.term() >= raft.term());
-            if is_connected && !is_led && raft.may_campaign() && raft.term() < TERM_MAX {
+            if is_connected && !is_led && raft.may_campaign() && raft.term() < self.term_max {
                 let kind =
-                    if favourite(state, group) == Some(id) { Kind::Fair } else { Kind::Fault };
+                    if favourite(state, group) == Some(id) { Kind::Chore } else { Kind::Fault };
                 events.push((kind, Event::Timer(group, Timer::Election)));
             }
             return events;
@@ -266,7 +295,11 @@ impl Partitions {
         // model infinite. Allow one only if it tells a replica something new.
         let may_beat =
             is_connected && (self.options == Options::Small || has_news(state, group, raft));
-        events.extend(may_beat.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
+        events.extend(may_beat.then_some((Kind::Chore, Event::Timer(group, Timer::Heartbeat))));
+        if self.faults.contains(&Fault::Transfer) && !state.nodes.faults.contains(&Fault::Transfer)
+        {
+            events.push((Kind::Fair, Event::Timer(group, Timer::Transfer)));
+        }
         let current = state.nodes.clients.iter().enumerate().find(|it| !it.1.script.is_empty());
         if let Some((number, client)) = current.filter(|it| it.1.target() == Some(group))
             && (is_connected || !client.has_timed_out)
@@ -288,21 +321,20 @@ impl Partitions {
         let replicas = node.replicas.keys();
         let mut events: Vec<_> =
             replicas.flat_map(|it| self.replica_events(state, id, *it)).collect();
-        if node.has_unstarted() {
-            events.push((Kind::Fair, Event::Flush));
-        } else if self.has_absent_node && *node.live != *node.durable {
-            events.push((Kind::Optional, Event::Flush));
+        // Only a flush lets a log be trimmed past an absent node.
+        if node.has_unstarted() || self.has_absent_node && *node.live != *node.durable {
+            events.insert(0, (Kind::Chore, Event::Flush));
         }
         let is_whole = state.network.isolated.is_none() && state.nodes.wiped.is_none();
-        let faults = self.faults.iter().filter(|fault| match fault {
-            Fault::Restart => true,
+        let faults = state.nodes.faults.iter().filter(|fault| match fault {
+            Fault::Restart => !node.replicas.is_empty(),
             Fault::Isolate | Fault::Wipe => is_whole,
             Fault::Depose => is_whole && id == 0,
+            Fault::Transfer => node.replicas.values().any(|it| it.raft.group.is_leader()),
         });
-        events.extend(faults.map(|fault| (Kind::Fault, Event::Fault(*fault))));
+        events.extend(faults.map(|fault| (Kind::Optional, Event::Fault(*fault))));
         if !state.network.is_connected(id) {
-            let may_return = !self.faults.contains(&Fault::Depose);
-            events.extend(may_return.then_some((Kind::Optional, Event::Reconnect)));
+            events.extend((!state.nodes.is_deposed).then_some((Kind::Optional, Event::Reconnect)));
             let clients = state.nodes.clients.iter().enumerate();
             let waiting = clients.filter(|(_, it)| it.waits_for.is_some_and(|at| at.0 == id));
             events.extend(waiting.map(|(number, _)| (Kind::Fair, Event::ClientTimeout(number))));
@@ -337,18 +369,16 @@ impl Partitions {
         let peer_list = PeerList::new(1, (0..3).map(member).collect());
         let items = [10, 20, 30].map(|token| (Token(token), 0)).into();
         let content = Content { descriptor: Some(Descriptor::WHOLE), items, children: Vec::new() };
-        let client = |script: &&'static [Operation]| Client {
-            owners: Owners::new(ROOT),
-            script,
-            waits_for: None,
-            has_timed_out: false,
-            possible: BTreeSet::new(),
+        let client = |(number, script): (u64, &&[Operation])| {
+            Client::new(script, 100 * number, Owners::new(ROOT))
         };
         let mut state = World::new(Nodes {
             all: (0..self.nodes).map(|id| Node::new(id, STORE, self.options).into()).collect(),
             wiped: None,
+            faults: self.faults.clone(),
+            is_deposed: false,
             control: Control::default().into(),
-            clients: self.clients.iter().map(client).collect::<Vec<_>>().into(),
+            clients: (0..).zip(self.clients).map(client).collect::<Vec<_>>().into(),
             history: History::new(&content).into(),
             journal,
         });
@@ -365,16 +395,7 @@ impl Partitions {
         self.play(&mut state, 0, Event::Timer(ROOT, Timer::Heartbeat));
         (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
         state.network.isolated = self.has_absent_node.then_some(2);
-        state.nodes.control.plans = self.plans.to_vec();
-        if self.begins_split
-            && let step @ Step::Split(parent, _, child) = self.plans[0][0]
-        {
-            self.play(&mut state, CONTROL, Event::Plan(0, step));
-            self.play(&mut state, 0, Event::Timer(parent, Timer::Heartbeat));
-            (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
-            self.play(&mut state, 1, Event::Timer(child, Timer::Election));
-            self.play(&mut state, 1, Event::Timer(child, Timer::Heartbeat));
-        }
+        state.nodes.control.plans.clone_from(&self.plans);
         state
     }
 }
@@ -394,20 +415,46 @@ impl Cluster for Partitions {
             events.extend(self.node_events(state, id).into_iter().map(|(kind, it)| (kind, id, it)));
             let groups = state.nodes.control.peer_lists.keys().copied();
             let lacking = groups.filter(|group| control::lacks_peer_list(state, id, *group));
-            events.extend(lacking.map(|group| (Kind::Fair, CONTROL, Event::Remind(id, group))));
+            events.extend(lacking.map(|group| (Kind::Chore, CONTROL, Event::Remind(id, group))));
         }
         for (plan, steps) in state.nodes.control.plans.iter().enumerate() {
             let step = steps.first().filter(|step| control::is_due(state, **step));
-            // `Unlist` must eventually happen, because a removed replica gets no more Raft messages
-            // and waits for a peer list that omits it.
-            let kind =
-                if matches!(step, Some(Step::Unlist(..))) { Kind::Fair } else { Kind::Optional };
+            let kind = match step {
+                // A removed replica gets no more Raft messages, and waits for a peer list that omits
+                // it.
+                Some(Step::Unlist(..)) if plan > 0 => Kind::Fair,
+                Some(Step::Split(..)) | None => Kind::Optional,
+                Some(_) if plan > 0 => Kind::Optional,
+                Some(_) => Kind::Chore,
+            };
             events.extend(step.map(|step| (kind, CONTROL, Event::Plan(plan, *step))));
         }
         events
     }
 
+    /// With leases, each heartbeat begins a new round, which alone is no achievement.
+    fn outline(&self, state: &State<Self>) -> Fingerprint {
+        if self.options != Options::Server {
+            return of_value(state, Width::Narrow);
+        }
+        let of_replica = |replica: &Shared<Replica>| {
+            let (raft, slots) = (&replica.raft.group, replica.record.roster.membership().voters);
+            let matched: Vec<_> = slots.iter().map(|it| Some(raft.progress(it)?.matched)).collect();
+            (replica.raft.disk.clone(), raft.is_leader(), raft.commit(), matched)
+        };
+        let of_node = |node: &Shared<Node>| {
+            let replicas: Vec<_> = node.replicas.values().map(of_replica).collect();
+            (node.live.clone(), node.durable.clone(), replicas)
+        };
+        let nodes: Vec<_> = state.nodes.all.iter().map(of_node).collect();
+        of_value(&(nodes, &state.nodes.clients), Width::Narrow)
+    }
+
     fn happen(&self, state: &mut State<Self>, id: u8, event: Event) {
+        if let Event::Fault(fault) = event {
+            state.nodes.faults.retain(|it| *it != fault);
+            state.nodes.is_deposed |= fault == Fault::Depose;
+        }
         match event {
             Event::Timer(group, timer) => {
                 if timer == Timer::Election {
@@ -429,6 +476,19 @@ impl Cluster for Partitions {
                 state.nodes.wiped = Some(id);
                 Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1, self.options));
                 Self::fail_requests(state, |at| at.0 == id);
+            }
+            Event::Fault(Fault::Transfer) => {
+                let node = state.nodes.all[usize::from(id)].clone();
+                for (group, replica) in
+                    node.replicas.iter().filter(|it| it.1.raft.group.is_leader())
+                {
+                    let voters = replica.raft.group.members().storage_voters();
+                    for to in voters.without(replica.record.seat.slot).iter().take(1) {
+                        let input =
+                            Input::Request { id: UNHEARD, request: Request::Transfer { to } };
+                        Self::step(state, id, *group, input);
+                    }
+                }
             }
             Event::Reconnect => state.network.isolated = None,
             Event::Request(number, operation) => {

@@ -43,6 +43,10 @@
 //!   for, provided that enough nodes have room.
 //! * `CONTROL-13` a group that shrinks keeps a majority of members that were running when
 //!   [`Copies`] was lowered.
+//! * `CONTROL-14` a node that merges each [`Overview`] holds the stored state. Once the faults end,
+//!   the routes and the lists of partitions and nodes are true.
+//! * `CONTROL-15` a node that joins gets one new id, a value changes only from its expected version,
+//!   and a hold keeps its node from finishing a drain.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 

@@ -148,6 +148,11 @@ impl Operation {
         if self.request.action == Action::Get {
             context.0.join(&self.seen().0);
             object.clone_from(&self.object);
+        } else if self.conflicts == Conflicts::LastWriteWinsPerAttribute {
+            // The owner that prepared the write may lack attributes which the client has seen.
+            if !self.request.has_old_context {
+                context.0.join(&self.seen().0);
+            }
         } else {
             // Leave the other siblings out of the context. The client has not seen them, so its
             // next write must not replace them.

@@ -38,13 +38,16 @@ pub struct Request {
     pub quorums: Quorums,
     /// In a write, the versions that it replaces. In a read, the session token.
     pub context: Option<Context>,
+    /// Whether the context of a write is older than the grace period of tombstones. The attributes
+    /// that it has seen may be gone without a trace, so the answer's context must not demand them.
+    pub has_old_context: bool,
 }
 
 impl Request {
     /// A request from its parts.
     #[must_use]
     pub fn new(key: Key, action: Action, quorums: Quorums, context: Option<Context>) -> Self {
-        Self { key, action, quorums, context }
+        Self { key, action, quorums, context, has_old_context: false }
     }
 }
 

@@ -35,10 +35,18 @@
 //! * `KV-4` a deleted or replaced value does not return.
 //! * `KV-5` a read keeps the [`Guarantee`] of its settings, even across a ring change.
 //! * `KV-6` a read with a session token returns nothing older than the token.
-//! * `KV-7` the Merkle leaves equal those computed from the replicas.
+//! * `KV-7` the Merkle leaves, the index of tombstones and the size of the hints agree with the records.
 //! * `KV-8` hints stay within their bound.
 //! * `KV-9` a running owner eventually gets its hints, even if another owner never answers.
-//! * `KV-10` a sloppy request does not wait for nodes that are suspected to be down.
+//! * `KV-10` a request that can reach its quorum succeeds, without waiting for nodes that are
+//!   suspected to be down.
+//! * `KV-11` once the faults end, every ring change ends. One dead owner does not hold it up, if no
+//!   quorum can consist of that owner alone.
+//! * `KV-12` once the faults end, every tombstone is collected.
+//! * `KV-13` an answer is true: a request is refused exactly if it is invalid or exceeds a limit,
+//!   and only an unconfirmed write can have had an effect.
+//! * `KV-14` each node's share of the keys follows its weight.
+//! * `KV-15` a key's owners are in as many zones as possible, and keys move only to a new node.
 
 mod blob;
 mod collect;

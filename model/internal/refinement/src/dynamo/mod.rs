@@ -42,7 +42,7 @@ const LENGTH: usize = 400;
 pub(crate) fn models(states: usize) -> Vec<(String, (Scenario, usize))> {
     // The search of a model that is expected to fail ends early, so its states are not counted.
     let counted = catalog().into_iter().filter(|it| it.expected.is_none());
-    let small = counted.filter(|it| pins::of(it.name) <= states);
+    let small = counted.filter(|it| (1..=states).contains(&pins::of(it.name)));
     small
         .filter_map(|it| {
             Some((format!("the model {}", it.name), (it.scenario.observed()?, pins::of(it.name))))

@@ -42,6 +42,10 @@ pub(crate) struct SplitProtocol {
     elections: [u8; 2],
     /// The maximum number of times that the control plane orders the split.
     orders: u8,
+    /// The number of nodes that start their replica of the child. The others are too slow.
+    starters: u8,
+    /// The number of [`CLIENTS`] that take part.
+    clients: u8,
     /// Whether the read may begin before the write has ended.
     clients_overlap: bool,
 }
@@ -78,7 +82,8 @@ impl Protocol for SplitProtocol {
     type Event = Event;
     type Ghost = Observer;
     type View = Views;
-    type Outline = ();
+    /// The term in which the node leads each of [`GROUPS`], or 0.
+    type Outline = [u64; 2];
 
     fn nodes(&self) -> u8 {
         3
@@ -89,7 +94,7 @@ impl Protocol for SplitProtocol {
     }
 
     fn config(&self, id: ReplicaId) -> Host {
-        let mut host = parts::start(CLIENTS).0.swap_remove(id.0.into());
+        let mut host = parts::start(&CLIENTS[..self.clients.into()]).0.swap_remove(id.0.into());
         host.forget_leaders();
         host
     }
@@ -100,7 +105,7 @@ impl Protocol for SplitProtocol {
     }
 
     fn initial_ghost(&self) -> Observer {
-        parts::start(CLIENTS).1
+        parts::start(&CLIENTS[..self.clients.into()]).1
     }
 
     fn view(&self, node: &Node<Self>) -> Views {
@@ -108,6 +113,11 @@ impl Protocol for SplitProtocol {
         GROUPS.map(|it| {
             Some(View::new(host.replica(it)?.1.log.clone(), restarted.replica(it)?.0.clone()))
         })
+    }
+
+    fn outline(&self, (node, _): (&Node<Self>, &Views)) -> [u64; 2] {
+        GROUPS
+            .map(|it| node.machine.raft(it).filter(|it| it.is_leader()).map_or(0, |it| it.term().0))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -123,8 +133,13 @@ impl Protocol for SplitProtocol {
             always("SPLIT-2", |_, it| it.ghost.upholds("SPLIT-2")),
             always("REGISTRY-1", |_, it| it.ghost.upholds("REGISTRY-1")),
             always("COMMIT-3", |_, it| it.ghost.upholds("COMMIT-3")),
-            sometimes("the child serves both clients", |_, it| {
-                it.ghost.has_served_all_by_the_child()
+            sometimes("the last leaders serve clients that have found the child", |model, it| {
+                let is_led = |place: usize| {
+                    let last = FIRST_TERMS[place] + u64::from(model.elections[place]);
+                    it.nodes.iter().any(|led| led[place] == last)
+                };
+                let is_served = is_led(1) && it.ghost.finished() == usize::from(model.clients);
+                is_led(0) && it.ghost.redirected() > 0 && (is_served || model.elections[1] == 0)
             }),
         ]
     }
@@ -168,7 +183,9 @@ impl Protocol for SplitProtocol {
 
     fn chores(&self, node: &Node<Self>) -> Vec<u8> {
         let campaigns = (0..FLUSH).filter(|&place| self.may_campaign(node, place));
-        campaigns.chain(node.machine.host.has_unstarted().then_some(FLUSH)).collect()
+        // The nodes start the child in the order in which they would lead it.
+        let starts = (node.id.0 + 1) % 3 < self.starters && node.machine.host.has_unstarted();
+        campaigns.chain(starts.then_some(FLUSH)).collect()
     }
 
     fn do_chore(&self, _: &mut Node<Self>, chore: u8, out: &mut Outbox<Self>) {
@@ -217,7 +234,7 @@ impl Protocol for SplitProtocol {
     }
 
     fn has_hearsay(&self) -> bool {
-        self.elections != [0, 1]
+        self.elections[0] > 0 || self.elections[1] > 1
     }
 
     fn is_hearsay(&self, message: &Message) -> bool {
@@ -281,10 +298,15 @@ impl Bounded for SplitProtocol {
     fn describe_bounds(&self) -> String {
         let [parent, child] = self.elections.map(|it| count(it, "election"));
         let orders = count(self.orders, "order");
-        let clients =
-            if self.clients_overlap { "1 write beside 1 read" } else { "1 write, then 1 read" };
+        let clients = match (self.clients, self.clients_overlap) {
+            (1, _) => "1 write",
+            (_, true) => "1 write beside 1 read",
+            (_, false) => "1 write, then 1 read",
+        };
+        let starters = self.starters;
         format!(
-            "3 nodes, {orders} to split, {clients}, {parent} in the parent and {child} in the child"
+            "3 nodes, {orders} to split, {clients}, {parent} in the parent and {child} in the child, \
+             which starts on {starters} nodes"
         )
     }
 
@@ -314,10 +336,12 @@ impl Chosen for SplitProtocol {
     fn chosen(&self, _: bool, parameters: &mut Parameters) -> Self {
         let elections = [
             parameters.get("parent-elections", self.elections[0], 0..=3),
-            parameters.get("child-elections", self.elections[1], 1..=3),
+            parameters.get("child-elections", self.elections[1], 0..=3),
         ];
         let orders = parameters.get("orders", self.orders, 1..=3);
         let clients_overlap = parameters.get("overlap", u8::from(self.clients_overlap), 0..=1) == 1;
-        Self { elections, orders, clients_overlap }
+        let starters = parameters.get("starters", self.starters, 0..=3);
+        let clients = parameters.get("clients", self.clients, 1..=2);
+        Self { elections, orders, starters, clients, clients_overlap }
     }
 }

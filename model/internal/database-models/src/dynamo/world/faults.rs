@@ -1,24 +1,40 @@
-//! The faults of a single node other than a crash: a storage read that has to wait, suspicion of
-//! another node, and a lost disk.
+//! The faults of a single node: a storage read that has to wait, suspicion of another node, a crash
+//! and a lost disk.
 
 use super::{Node, Scenario, World};
+use crate::dynamo::history::members;
 use ringleader_protocols::dynamo::{
-    Input, Layout, Member, MemoryStorage, Output, Peer, Pending, Place, Record, Storage, Timer,
-    Write,
+    Input, MemoryStorage, Output, Peer, Pending, Place, Record, Storage, Timer, Write,
 };
 use ringleader_protocols::host::NodeId;
 use std::cell::Cell;
 use std::ops::Bound;
-use std::sync::Arc;
 
-/// A storage in which one read returns `Pending`. The cell counts the reads that succeed before it,
-/// and is `None` afterward.
-pub(super) struct Slow<'s>(pub(super) &'s mut MemoryStorage, pub(super) Cell<Option<u8>>);
+/// The distance between the first message ids of two runs of a node.
+const IDS_PER_RUN: u64 = 10_000;
 
-impl Slow<'_> {
+/// A storage in which one read may return `Pending`.
+pub(super) struct Slow<'s> {
+    storage: &'s mut MemoryStorage,
+    /// The number of reads that succeed before the pending one. It is `None` afterward.
+    reads_left: Cell<Option<u8>>,
+    /// Whether an earlier step has left writes that are not durable.
+    was_dirty: bool,
+}
+
+impl<'s> Slow<'s> {
+    pub(super) fn new(storage: &'s mut MemoryStorage, reads: Option<u8>, was_dirty: bool) -> Self {
+        Self { storage, reads_left: reads.into(), was_dirty }
+    }
+
+    /// Returns the reads that are left, and whether anything was written.
+    pub(super) fn finish(self) -> (Option<u8>, bool) {
+        (self.reads_left.get(), std::mem::take(&mut self.storage.is_dirty))
+    }
+
     fn read(&self) -> Result<(), Pending> {
-        let Some(left) = self.1.get() else { return Ok(()) };
-        self.1.set(left.checked_sub(1));
+        let Some(left) = self.reads_left.get() else { return Ok(()) };
+        self.reads_left.set(left.checked_sub(1));
         if left == 0 { Err(Pending) } else { Ok(()) }
     }
 }
@@ -26,7 +42,7 @@ impl Slow<'_> {
 impl Storage for Slow<'_> {
     fn get(&self, place: &Place) -> Result<Option<Record>, Pending> {
         self.read()?;
-        self.0.get(place)
+        self.storage.get(place)
     }
 
     fn scan(
@@ -35,30 +51,32 @@ impl Storage for Slow<'_> {
         visit: &mut dyn FnMut(Place, Record) -> bool,
     ) -> Result<(), Pending> {
         self.read()?;
-        self.0.scan(start, visit)
+        self.storage.scan(start, visit)
     }
 
     fn write(&mut self, write: Write) {
-        self.0.write(write);
+        self.storage.write(write);
     }
 
     fn is_durable(&self, place: &Place) -> bool {
-        self.0.is_durable(place)
+        !self.was_dirty && self.storage.is_durable(place)
     }
 }
 
 impl World {
     /// Runs gossip rounds in which a node hears from every node except those in `silent`, until it
-    /// suspects exactly those nodes.
-    pub(super) fn suspect(&mut self, scenario: &Scenario, at: u8, silent: &[u8]) {
-        let Node { peer, storage, .. } = Arc::make_mut(&mut self.nodes[usize::from(at)]);
+    /// suspects exactly those of the other nodes in its layout.
+    pub(super) fn suspect(&mut self, at: u8, silent: &[u8]) {
+        let known = self.node(at).peer.layout().nodes().into_iter().map(super::position);
+        let others: Vec<u8> = known.filter(|it| *it != at).collect();
         let is_right = |peer: &Peer| {
-            (0..scenario.nodes).all(|it| peer.suspects(NodeId(it.into())) == silent.contains(&it))
+            others.iter().all(|it| peer.suspects(NodeId((*it).into())) == silent.contains(it))
         };
         for _ in 0..u8::MAX {
-            if is_right(peer) {
+            if is_right(&self.node(at).peer) {
                 return;
             }
+            let Node { peer, storage, .. } = &mut *self.nodes[usize::from(at)];
             let mut outputs = Vec::new();
             let mut step = |input: &Input, outputs: &mut _| {
                 peer.step(0, input, storage, outputs).expect("gossip reads nothing");
@@ -67,29 +85,40 @@ impl World {
             // Echo the node's own heartbeats back to it, so that it learns only that the sender is
             // alive.
             let Some(Output::Send { envelope, .. }) = outputs.pop() else { break };
-            for from in (0..scenario.nodes).filter(|it| !silent.contains(it)) {
-                step(&Input::Receive(NodeId(from.into()), envelope.clone()), &mut outputs);
+            for from in others.iter().filter(|it| !silent.contains(it)) {
+                step(&Input::Receive(NodeId((*from).into()), envelope.clone()), &mut outputs);
             }
         }
         panic!("node {at} never comes to suspect exactly {silent:?}");
     }
 
-    /// Restarts a node with a new, empty store.
-    pub(super) fn wipe(&mut self, at: u8) {
-        let node = Arc::make_mut(&mut self.nodes[usize::from(at)]);
-        let (mut config, storage) = (node.peer.config().clone(), MemoryStorage::default());
-        config.store += 100;
-        let peer = Peer::recover(config, storage.durable.clone(), 100);
-        *node = Node { peer, storage, synced: None, held: Vec::new() };
+    /// Lets each node that is connected suspect exactly the nodes that are not.
+    pub(super) fn gossip(&mut self) {
+        let down = self.control.down.clone();
+        self.ids().filter(|it| !down.contains(it)).for_each(|node| self.suspect(node, &down));
     }
 
-    /// Returns the next layout, if some node's store differs from the one that the ring lists for
-    /// it.
-    pub(super) fn reconciled(&self) -> Option<Layout> {
-        let configs = || self.nodes.iter().map(|node| node.peer.config());
-        let ring = &self.layout.ring;
-        configs().find(|it| ring.member(it.node).is_some_and(|member| member.store != it.store))?;
-        let members: Vec<_> = configs().map(|it| Member::new(it.node, it.store, "", 100)).collect();
-        self.layout.reconcile(&members, &[])
+    pub(super) fn crash(&mut self, scenario: &Scenario, at: u8) {
+        self.crashes += 1;
+        self.restart(scenario, at, self.node(at).disk().clone(), 0);
+    }
+
+    pub(super) fn wipe(&mut self, scenario: &Scenario, at: u8) {
+        self.restart(scenario, at, MemoryStorage::default(), 100);
+    }
+
+    /// Restarts a node from `storage`, whose id is higher than that of its last store by `newer`.
+    fn restart(&mut self, scenario: &Scenario, at: u8, storage: MemoryStorage, newer: u64) {
+        let mut config = self.node(at).peer.config().clone();
+        config.store += newer;
+        let run = u64::from(self.crashes) + config.store / 100;
+        self.nodes[usize::from(at)] = Node::new(config, storage, run * IDS_PER_RUN);
+        self.control.has_tried_transfers = false;
+        self.has_written = true;
+        for number in members(self.history.begun & !self.history.ended) {
+            if scenario.calls[number].via == at {
+                self.history.end(number, scenario.calls[number], None);
+            }
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! The triggers of the Dynamo properties: the situations without which they hold trivially. These
 //! decide which properties a scenario claims.
 
-use super::World;
-use crate::dynamo::scenario::{Call, Kind, Scenario, Setting};
+use super::{PROPERTIES, World};
+use crate::dynamo::history::{Calls, those};
+use crate::dynamo::scenario::{Call, Cue, Kind, Scenario, Setting};
 use ringleader_engine::Spec;
 use ringleader_engine::spec::Builder;
 use ringleader_protocols::dynamo::{Conflicts, Guarantee};
@@ -10,12 +11,11 @@ use ringleader_protocols::dynamo::{Conflicts, Guarantee};
 /// A predicate that says whether a property applies to a call under a setting.
 type Applies = fn(&Scenario, &Setting, &Call) -> bool;
 
-const NO_LOSS: Applies = |scenario, (table, _), call| {
-    call.kind == Kind::Put && (table.conflicts == Conflicts::Siblings || scenario.promises_no_loss)
+const PUT: Applies = |_, _, call| call.kind == Kind::Put;
+const OVERWRITE: Applies = |_, (table, _), call| {
+    let is_partial = table.conflicts == Conflicts::LastWriteWinsPerAttribute;
+    call.with_context && (call.kind == Kind::Delete || call.kind == Kind::Put && !is_partial)
 };
-const COPIES: Applies =
-    |_, (table, _), call| call.kind == Kind::Put && table.conflicts == Conflicts::Siblings;
-const OVERWRITE: Applies = |_, _, call| call.kind != Kind::Get && call.with_context;
 const GUARANTEE: Applies = |scenario, (table, quorums), call| {
     call.kind == Kind::Get
         && scenario.promise.unwrap_or(table.guarantee(*quorums)) != Guarantee::Eventual
@@ -24,11 +24,8 @@ const SESSION: Applies =
     |scenario, _, call| call.kind == Kind::Get && (call.with_context || scenario.promises_sessions);
 
 fn has_succeeded(scenario: &Scenario, world: &World, applies: Applies) -> bool {
-    let mut calls = scenario.calls.iter().enumerate();
-    calls.any(|(number, call)| {
-        world.history.succeeded >> number & 1 == 1
-            && applies(scenario, &scenario.settings[world.setting], call)
-    })
+    let setting = &scenario.settings[world.setting];
+    world.history.succeeded & those(&scenario.calls, |it| applies(scenario, setting, it)) != 0
 }
 
 /// Begins the catalog entry of a scenario.
@@ -42,26 +39,40 @@ pub(in crate::dynamo) fn spec(
         settings.any(|it| scenario.calls.iter().any(|call| applies(&scenario, it, call)))
     };
     let claims = [
-        ("KV-1", has(NO_LOSS)),
-        ("KV-2", has(COPIES)),
-        ("KV-3", scenario.recovery.is_some()),
+        ("KV-1", has(PUT)),
+        ("KV-2", has(PUT)),
+        ("KV-3", scenario.recovers),
         ("KV-4", has(OVERWRITE)),
         ("KV-5", has(GUARANTEE)),
         ("KV-6", has(SESSION)),
-        ("KV-8", scenario.hint_bytes_max.is_some()),
+        ("KV-8", scenario.is_tight && scenario.settings.iter().all(|it| it.1.w < it.0.n)),
+        ("KV-10", scenario.recovers),
+        ("KV-11", scenario.recovers && scenario.changes_the_ring()),
+        ("KV-12", scenario.recovers && scenario.script.contains(&Cue::Wait)),
     ];
-    Spec::new(name, question, scenario)
-        .separate_starts()
-        .trigger("KV-1", |it, world| has_succeeded(it, world, NO_LOSS))
-        .trigger("KV-2", |it, world| has_succeeded(it, world, COPIES))
-        .trigger("KV-3", |_, world| world.is_healed)
-        .trigger("KV-4", |it, world| {
-            !world.history.drops(&it.calls, world.history.succeeded, u8::MAX)
+    let mut spec = Spec::new(name, question, scenario);
+    for property in PROPERTIES {
+        spec = spec.always(property, move |_, world| !world.violated.contains(&property));
+    }
+    spec.separate_starts()
+        .sometimes("every request succeeds", |it, world| {
+            world.history.succeeded.count_ones() as usize == it.calls.len()
         })
+        .sometimes("every change of the ring ends", |it, world| {
+            let layout = &world.control.layout;
+            !it.changes_the_ring() || layout.next.is_none() && layout.epoch > 2
+        })
+        .trigger("KV-1", |it, world| has_succeeded(it, world, PUT))
+        .trigger("KV-2", |it, world| has_succeeded(it, world, PUT))
+        .trigger("KV-3", |_, world| world.has_recovered)
+        .trigger("KV-4", |_, world| !world.history.drops(world.history.succeeded, Calls::MAX))
         .trigger("KV-5", |it, world| has_succeeded(it, world, GUARANTEE))
         .trigger("KV-6", |it, world| has_succeeded(it, world, SESSION))
         .trigger("KV-8", |it, world| {
-            it.hint_bytes_max.is_some() && world.nodes.iter().any(|node| node.peer.hint_bytes() > 0)
+            it.is_tight && world.nodes.iter().any(|node| node.peer.hint_bytes() > 0)
         })
+        .trigger("KV-10", |_, world| world.has_recovered)
+        .trigger("KV-11", |it, world| world.has_recovered && it.changes_the_ring())
+        .trigger("KV-12", |_, world| world.has_recovered && world.waits > 0)
         .disclaim(claims.into_iter().filter(|it| !it.1).map(|it| it.0))
 }
