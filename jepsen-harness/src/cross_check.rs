@@ -57,6 +57,33 @@ impl Exploration {
 #[derive(Deserialize)]
 struct Document {
     models: Vec<Exploration>,
+    #[serde(default)]
+    further: Vec<Further>,
+}
+
+/// The result of a check that follows the models, such as whether they run the changed lines.
+#[derive(Deserialize)]
+struct Further {
+    name: String,
+    verdict: String,
+    detail: String,
+}
+
+impl Further {
+    /// Lists the check beside the models, so that its verdict counts for the whole run.
+    fn into_exploration(self) -> Exploration {
+        let Self { name, verdict, detail: bounds } = self;
+        let (states, depth, seconds, property, trace) = Default::default();
+        let checked =
+            CheckedModel { name, bounds, states, depth, seconds, verdict, property, trace };
+        Exploration {
+            checked,
+            protocol: String::new(),
+            served: None,
+            transitions: 0,
+            collision_odds: None,
+        }
+    }
 }
 
 /// Checks every model at quick bounds, and writes counterexamples to the directory `traces`.
@@ -106,7 +133,8 @@ async fn check(model: &Path, arguments: &[&str], traces: &Path) -> Result<Vec<Ex
     let arguments = [&["check"], arguments, &["--json", "--traces", &traces]].concat();
     let document: Document = parse(model, &output(model, &arguments).await?)?;
     ensure!(!document.models.is_empty(), "{} checked no model", model.display());
-    Ok(document.models)
+    let failed = document.further.into_iter().filter(|it| it.verdict != "holds");
+    Ok(document.models.into_iter().chain(failed.map(Further::into_exploration)).collect())
 }
 
 /// Picks the model to cross-check for a protocol, from its fully explored safety models. Prefers
