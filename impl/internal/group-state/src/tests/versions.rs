@@ -11,9 +11,10 @@ use ringleader_item::{
 use ringleader_item::{
     PackedItem, Put, ReturnCapacity, ReturnMetrics, TransactPart, TransactWrite,
 };
+use ringleader_protocols::global::MemberId;
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_replica::ReplicatedState;
-use ringleader_table::request::{Command, Found, Operation, Session, TableAnswer, Version};
+use ringleader_table::request::{Command, Found, Operation, Session, TableAnswer, Version, global};
 use ringleader_table::wire::{v1, v2, v3};
 
 fn songs() -> TableName {
@@ -145,4 +146,14 @@ fn a_home_group_numbers_its_tables_from_the_first_creation_with_a_generation() {
         assert_eq!(apply(in_era(era)), generation);
         assert_eq!(apply(Operation::DeleteTable(songs())), generation);
     }
+}
+
+#[test]
+fn an_expiry_in_a_global_table_keeps_its_bytes() {
+    let replica = global::Replica { table: songs(), id: MemberId(3) };
+    let step = global::Step::Expire(TableId(1), vec![(9, b"a".to_vec())]);
+    let command = Command::new(Operation::Global(global::Operation { replica, step }), 7);
+    let stored = [0];
+    assert_eq!(codec::encode_command(command.clone()).unwrap().as_bytes(), stored);
+    assert_eq!(codec::decode_command(&stored).unwrap().operation, command.operation);
 }

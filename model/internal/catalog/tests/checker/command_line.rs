@@ -344,11 +344,13 @@ fn the_list_says_what_is_served_and_pins_every_routine_model() {
     for name in ["textbook", "sessions", "tokens", "dynamo-textbook-counter"] {
         assert_eq!(served(name), Some(json!(false)), "{name}");
     }
-    let is_generated = |it: &Value| {
-        it["name"].as_str().is_some_and(|name| name.contains('+') || name.ends_with("-random"))
+    // Walks count no states, and the standard tier's generated models are too many to pin.
+    let needs_no_pin = |it: &Value| {
+        let name = it["name"].as_str().unwrap();
+        name.ends_with("-random") || name.ends_with("-walks") || name.contains('+') && it["tier"] != "quick"
     };
     let routine = models.iter().filter(|it| it["tier"] != "deep" && it["expected"].is_null());
-    for it in routine.filter(|it| !is_generated(it)) {
+    for it in routine.filter(|it| !needs_no_pin(it)) {
         assert_ne!(it["pinned_states"], 0, "{} has no pinned count", it["name"]);
     }
 }
