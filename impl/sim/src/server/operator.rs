@@ -13,7 +13,7 @@ use crate::random::Random;
 use ringleader::simulated::{self, Console, Failure};
 use ringleader_node::LocalBoxFuture;
 use serde_json::{Value, json};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
 use std::rc::Rc;
 
@@ -44,9 +44,10 @@ pub(super) async fn init(world: Rc<World>) {
     run().await;
 }
 
-/// The result of `ringleader backup`.
+/// The result and output of `ringleader backup`.
 pub(super) struct Printed {
     pub(super) is_done: bool,
+    pub(super) text: String,
     /// Whether one of its requests may still take effect.
     pub(super) is_in_doubt: bool,
 }
@@ -57,6 +58,7 @@ struct Terminal {
     cluster: Option<String>,
     /// The prefix for the name of each restored table.
     prefix: String,
+    text: RefCell<String>,
     requests: Cell<usize>,
     is_in_doubt: Rc<Cell<bool>>,
 }
@@ -84,6 +86,7 @@ impl Console for Terminal {
 
     fn print(&self, line: &str) {
         self.world.record.step(MACHINES_MAX, || format!("prints {line}"));
+        self.text.borrow_mut().extend([line, "\n"]);
     }
 }
 
@@ -100,6 +103,7 @@ pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Prin
         world: Rc::clone(world),
         cluster: status.and_then(|it| Some(it.body["cluster"].as_str()?.to_owned())),
         prefix: prefix.to_owned(),
+        text: RefCell::default(),
         requests: Cell::new(0),
         is_in_doubt: Rc::default(),
     });
@@ -114,8 +118,8 @@ pub(super) async fn backup(world: &Rc<World>, words: &str, prefix: &str) -> Prin
     if let Some(Err(failure)) = &result {
         terminal.print(&failure.to_string());
     }
-    let is_in_doubt = terminal.is_in_doubt.get();
-    Printed { is_done: matches!(result, Some(Ok(()))), is_in_doubt }
+    let (text, is_in_doubt) = (terminal.text.take(), terminal.is_in_doubt.get());
+    Printed { is_done: matches!(result, Some(Ok(()))), text, is_in_doubt }
 }
 
 /// Runs a recovery from the loss of the machines in `lost`, and waits for it to finish. Returns
