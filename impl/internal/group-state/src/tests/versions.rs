@@ -14,7 +14,8 @@ use ringleader_item::{
 use ringleader_protocols::global::MemberId;
 use ringleader_protocols::history::{Era, Generation};
 use ringleader_replica::ReplicatedState;
-use ringleader_table::request::{Command, Found, Operation, Session, TableAnswer, Version, global};
+use ringleader_table::global;
+use ringleader_table::request::{Command, Found, Operation, Session, TableAnswer, Version};
 use ringleader_table::wire::{v1, v2, v3};
 
 fn songs() -> TableName {

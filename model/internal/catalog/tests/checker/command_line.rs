@@ -347,7 +347,9 @@ fn the_list_says_what_is_served_and_pins_every_routine_model() {
     // Walks count no states, and the standard tier's generated models are too many to pin.
     let needs_no_pin = |it: &Value| {
         let name = it["name"].as_str().unwrap();
-        name.ends_with("-random") || name.ends_with("-walks") || name.contains('+') && it["tier"] != "quick"
+        name.ends_with("-random")
+            || name.ends_with("-walks")
+            || name.contains('+') && it["tier"] != "quick"
     };
     let routine = models.iter().filter(|it| it["tier"] != "deep" && it["expected"].is_null());
     for it in routine.filter(|it| !needs_no_pin(it)) {

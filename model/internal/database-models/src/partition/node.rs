@@ -8,7 +8,7 @@
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
 use ringleader_core::group::{
-    AnnounceCommit, Ask, Config, Group, Membership, Message, Payload, Timing, Told, Trim,
+    AnnounceCommit, Ask, Config, Group, Lease, Membership, Message, Payload, Timing, Told, Trim,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Input};
@@ -27,7 +27,7 @@ pub type View = (LogIndex, Arc<Content>);
 pub(super) enum Options {
     /// The options of [`cluster::config`]. Each read needs a confirmation round.
     Small,
-    /// The server's options: [`Config::new`] unchanged, which adds leases and check-quorum.
+    /// The server's options: [`Config::new`], which adds check-quorum, and the lease that an operator may choose.
     Server,
     /// The minimal options that a split needs. Without pre-vote, trimming and pipelining, every
     /// order of packets can be explored.
@@ -38,7 +38,11 @@ impl Options {
     fn config(self) -> Config {
         match self {
             Self::Small => cluster::config(0),
-            Self::Server => Config::new(ReplicaId(0), ReplicaSet::first(3)),
+            Self::Server => {
+                let mut config = Config::new(ReplicaId(0), ReplicaSet::first(3));
+                config.timing.lease = Some(Lease::USUAL);
+                config
+            }
             Self::Bare => Config {
                 inflight_entries_max: 1,
                 // These models send no heartbeats, so followers would not otherwise learn of a
