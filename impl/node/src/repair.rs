@@ -64,6 +64,7 @@ fn not_connected(error: HandshakeError) -> RepairError {
         HandshakeError::Unexpected
         | HandshakeError::NoHandshake
         | HandshakeError::Unencrypted
+        | HandshakeError::OtherPort
         | HandshakeError::Outdated(_) => io::Error::other(error.to_string()).into(),
     }
 }

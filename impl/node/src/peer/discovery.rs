@@ -116,10 +116,13 @@ impl Search {
         let mut answer = self.identify(&target).await;
         if answer.as_ref().is_err_and(may_be_another_port)
             && let Some(lookup) = self.network.port_lookup.get()
-            && let Some(address) = lookup(target.to_string(), self.cluster.clone()).await
         {
-            target = Target::named(&address);
-            answer = self.identify(&target).await;
+            if let Some(address) = lookup(target.to_string(), self.cluster.clone()).await {
+                target = Target::named(&address);
+                answer = self.identify(&target).await;
+            } else if matches!(answer, Err(HandshakeError::Frame(_))) {
+                answer = Err(HandshakeError::OtherPort);
+            }
         }
         let Welcome { node, mut known } = match answer {
             Ok(welcome) => welcome,

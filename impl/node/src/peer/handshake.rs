@@ -61,6 +61,11 @@ pub(crate) enum HandshakeError {
         "the peer connected without encryption, because something interrupted its TLS handshake"
     )]
     Unencrypted,
+    #[error(
+        "this is no peer address, and no node there tells its own: if it is an API address, the two \
+         nodes do not have the same peer secret"
+    )]
+    OtherPort,
     #[error("{1}")]
     Rejected(NodeId, Rejection),
 }
@@ -74,7 +79,11 @@ impl HandshakeError {
             Self::Outdated(_) => true,
             // The TLS library uses this error kind when either end rejects a certificate.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
-            Self::Frame(_) | Self::Unexpected | Self::NoHandshake | Self::Unencrypted => false,
+            Self::Frame(_)
+            | Self::Unexpected
+            | Self::NoHandshake
+            | Self::Unencrypted
+            | Self::OtherPort => false,
         }
     }
 }

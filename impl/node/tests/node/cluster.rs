@@ -594,7 +594,7 @@ struct Puppet {
 impl Puppet {
     /// Makes a node follow the mock leader, and accepts that node's link.
     async fn lead(group: &Group, listener: &TcpListener, node: &Node) -> Self {
-        let (hears, own) = (Self::accept(listener, Purpose::Link).await, handshake::report(8, 8));
+        let (hears, own) = (Self::accept(listener, Purpose::Link).await, handshake::current());
         let hello = Hello { from: ReplicaId(1), to: ReplicaId(0), incarnation: own.incarnation };
         let greeting = Handshake::Greeting(hello, Purpose::Link, own, [0; 16]);
         let ((mut speaks, rejection), _) =
@@ -611,7 +611,7 @@ impl Puppet {
 
     async fn accept(listener: &TcpListener, purpose: Purpose) -> TcpStream {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let greeting = handshake::answer(&mut stream, None, handshake::report(8, 8)).await;
+        let greeting = handshake::answer(&mut stream, None, handshake::current()).await;
         assert!(matches!(greeting, Handshake::Greeting(_, it, ..) if it == purpose));
         stream
     }

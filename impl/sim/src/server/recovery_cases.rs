@@ -449,7 +449,7 @@ fn a_partition_that_is_about_to_start_does_not_count_as_lost() {
     run(&[], false, |mut case| async move {
         let mut writer = Connections::new(&case.world, "client".to_owned());
         let writing = tokio::task::spawn_local(async move {
-            for number in OLD {
+            for number in OLD.start..NEW.end {
                 writer
                     .native(1, "PutItem", put_request("large", number).to_string().as_bytes())
                     .await;

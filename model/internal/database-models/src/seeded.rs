@@ -17,7 +17,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// A cluster that chooses its own bounds and steps at random.
 pub(crate) trait Run: Clone + Send + Sync + 'static {
     type Step;
-    const PROPERTIES: &[&'static str];
+    const CLAIMS: &[&'static str];
     /// The situations that some run must reach, or the runs would not test what they claim to.
     const SITUATIONS: &[&'static str];
 
@@ -163,7 +163,7 @@ impl Series {
         let first = parameters.get("first-seed", 0, 0..=u64::from(u32::MAX));
         let seeds = Seeds::<R>(first..first + runs, PhantomData);
         let mut spec = Spec::new(self.name, self.question, seeds);
-        for &property in R::PROPERTIES {
+        for &property in R::CLAIMS {
             spec = spec.always(property, move |_, state| {
                 !matches!(&state.1, Stage::Failing(_, run) if run.violated() == Some(property))
             });

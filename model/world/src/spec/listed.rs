@@ -34,9 +34,13 @@ impl<P: Bounded> WorldSpec<P> {
     }
 
     /// Creates a world that evaluates a trace's property, and as many other invariants as fit.
-    fn world_for_replay(&self, trace: &Trace, collect: bool) -> World<P> {
+    /// Unless it `is_reduced`, it keeps every message and all state.
+    fn world_for_replay(&self, trace: &Trace, is_reduced: bool) -> World<P> {
         let mut spec = self.clone();
-        spec.bounds.collect = collect;
+        if !is_reduced {
+            (spec.bounds.collect, spec.kept.is_untidy) = (false, true);
+            spec.protocol = spec.protocol.untidy();
+        }
         let (mut world, mut properties) = (spec.world_with(false), self.of_states());
         if properties.len() > PROPERTIES_MAX {
             properties.sort_by_key(|it| (it.name != trace.property, it.kind != Kind::Always));
@@ -192,10 +196,15 @@ impl<P: Bounded> Listed for WorldSpec<P> {
             return of_runs();
         }
         // The search may have kept more than the protocol's reductions do.
-        let of_states = replay(&self.world_for_replay(trace, self.bounds.collect), trace)
-            .or_else(|error| replay(&self.world_for_replay(trace, false), trace).or(Err(error)));
-        // A panic may have been found by either search, so try both replays.
         let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
+        let mut of_states = replay(&self.world_for_replay(trace, true), trace);
+        if !of_states.as_ref().is_ok_and(shows)
+            && let Ok(whole) = replay(&self.world_for_replay(trace, false), trace)
+            && (shows(&whole) || of_states.is_err())
+        {
+            of_states = Ok(whole);
+        }
+        // A panic may have been found by either search, so try both replays.
         if [NO_PANIC, NO_PROPERTY_PANIC].contains(&trace.property.as_str())
             && !of_states.as_ref().is_ok_and(shows)
         {

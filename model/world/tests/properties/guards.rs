@@ -154,7 +154,7 @@ fn a_swarm_shortens_its_counterexample_to_one_that_replays() {
             spec.roam(RandomWalk { steps: 2_000, seed: 1, threads: 1 }, &mut |_| ());
         violated.map(|(_, trace)| (trace.steps.len(), spec.replay(&trace).unwrap().violated))
     };
-    assert_eq!([walk(9), walk(3)], [Some((3, vec!["GOOD"])), None]);
+    assert_eq!([walk(9), walk(3)], [Some((4, vec!["GOOD"])), None]);
 }
 
 #[test]

@@ -57,7 +57,7 @@ const RULES: &[Rule] = &[
     Rule { package: "ringleader-gallery", imports: &[ENGINE, WORLD], never: &["tokio"] },
     Rule {
         package: DATABASE_MODELS,
-        imports: &[CORE, PROTOCOLS, ENGINE, LINCHECK],
+        imports: &[CORE, PROTOCOLS, TRACE, ENGINE, LINCHECK],
         never: &["tokio"],
     },
     Rule {

@@ -154,7 +154,15 @@ fn an_expiry_in_a_global_table_keeps_its_bytes() {
     let replica = global::Replica { table: songs(), id: MemberId(3) };
     let step = global::Step::Expire(TableId(1), vec![(9, b"a".to_vec())]);
     let command = Command::new(Operation::Global(global::Operation { replica, step }), 7);
-    let stored = [0];
+    let stored = [
+        131, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 115, 111,
+        110, 103, 115, 3, 0, 0, 0, 0, 0, 0, 0, 18, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
+        0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 97,
+    ];
     assert_eq!(codec::encode_command(command.clone()).unwrap().as_bytes(), stored);
     assert_eq!(codec::decode_command(&stored).unwrap().operation, command.operation);
+
+    // The leader gets this operation from a read of its own replica.
+    let due = Found::Maintenance(Some(command.operation));
+    assert_eq!(Found::from(v3::Found::from(due.clone())), due);
 }

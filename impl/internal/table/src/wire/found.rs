@@ -43,6 +43,7 @@ impl From<v3::Found> for Found {
             v3::Found::Global(it) => Self::Global(it),
             v3::Found::Check(it) => Self::Check(it),
             v3::Found::TwoPhase(it) => Self::TwoPhase(it),
+            v3::Found::Maintenance(it) => Self::Maintenance(Some((*it).into())),
         }
     }
 }
@@ -60,11 +61,11 @@ impl From<Found> for v3::Found {
             Found::Tables { names, last } => of_v1(v1::Found::Tables { names, last }),
             Found::Table(table) => Self::Base(v2::Found::Table(table)),
             Found::Applied(index) => Self::Base(v2::Found::Applied(index)),
-            // Version 2 has every operation that the tables propose as maintenance.
-            Found::Maintenance(operation) => {
-                let base = |it| if let v3::Operation::Base(it) = it { Some(it) } else { None };
-                Self::Base(v2::Found::Maintenance(operation.map(Into::into).and_then(base)))
-            }
+            Found::Maintenance(operation) => match operation.map(Into::into) {
+                None => Self::Base(v2::Found::Maintenance(None)),
+                Some(v3::Operation::Base(it)) => Self::Base(v2::Found::Maintenance(Some(it))),
+                Some(it) => Self::Maintenance(Box::new(it)),
+            },
             Found::Rejected(rejection) => Self::Base(v2::Found::Rejected(rejection)),
             Found::Moved(redirect) => Self::Base(v2::Found::Moved(redirect)),
             Found::Partition(it) => Self::Partition(it),

@@ -117,6 +117,8 @@ pub enum Found {
     Global(global::Found),
     /// The result of a read for a check of the stored data, at feature level 6.
     Check(check::Found),
+    /// Background work that version 2 has no operation for. Only a node's own replicas are asked for it.
+    Maintenance(Box<Operation>),
 }
 
 impl From<v2::Operation> for Operation {

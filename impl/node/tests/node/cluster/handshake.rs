@@ -41,11 +41,16 @@ async fn write(node: &Node) {
 }
 
 /// Returns the report of a peer of this cluster that is at `level`, and supports `supported`.
-pub(super) fn report(level: u32, supported: u32) -> Report {
+fn report(level: u32, supported: u32) -> Report {
     let identity = Identity::new(raised().cluster, FeatureLevel::new(level));
     let mut report = Report::new(identity, Incarnation(1));
     report.supported = FeatureLevel::new(supported);
     report
+}
+
+/// The report of a node of this release, in a cluster at the highest level.
+pub(super) fn current() -> Report {
+    Report::new(raised(), Incarnation(1))
 }
 
 async fn say(stream: &mut TcpStream, message: Handshake) {

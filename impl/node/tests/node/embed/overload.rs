@@ -117,8 +117,9 @@ fn each_kind_of_call_has_its_own_budget_and_abandoned_calls_are_dropped() {
     for _ in 0..100 {
         drop(member.read_stale(|_: &Log| READS.fetch_add(1, SeqCst)));
     }
-    member.membership().wait().unwrap();
+    let membership = member.membership();
     drop((commands, cancelled, busy));
+    membership.wait().unwrap();
     assert_eq!((read.wait().unwrap(), waited.wait().unwrap()), (vec![7], vec![]));
     assert!(applied(&member).into_iter().eq(0..=4097), "only the waiting command is cancelled");
     member.read_stale(|_: &Log| ()).wait().unwrap();

@@ -93,7 +93,7 @@ fn an_unknown_protocol_or_bound_gets_a_list_of_those_that_exist() {
     check(
         &["check", "--protocol", "split", "--terms", "2"],
         2,
-        "their bounds are deviations, faults",
+        "their bounds are child-elections, clients, crashes",
     );
     check(&["check", "even", "--replicas", "8"], 2, "model even: `replicas` takes 1 to 7, not 8");
     check(&["check", "dynamo-abd", "--set", "r=4"], 2, "`r` takes 1 to 3, not 4");

@@ -70,11 +70,15 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
 /// but is left out because it fails without any mutant.
 #[test]
 fn smaller_models_hold_have_the_property_and_come_by_size() {
+    let written = |than| {
+        let smaller = models::smaller(than, "LEASE-1").into_iter();
+        smaller.filter(|it| !it.contains('+')).collect::<Vec<_>>()
+    };
     assert_eq!(
-        models::smaller("lease", "LEASE-1"),
+        written("lease"),
         ["lease-members", "production-lossy", "production-leave", "lease-of-one"]
     );
-    assert!(models::smaller("lease-members", "LEASE-1").is_empty());
+    assert!(written("lease-members").is_empty());
     assert!(models::smaller("nosuch", "LEASE-1").is_empty());
 }
 

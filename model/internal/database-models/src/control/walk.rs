@@ -108,7 +108,7 @@ impl Walk {
 
 impl Run for Walk {
     type Step = Step;
-    const PROPERTIES: &[&'static str] = &[
+    const CLAIMS: &[&'static str] = &[
         "CONTROL-1",
         "CONTROL-3",
         "CONTROL-4",

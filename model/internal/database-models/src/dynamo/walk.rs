@@ -5,7 +5,7 @@
 
 use super::history::Calls;
 use super::scenario::{CLIENTS, Call, Cue, Kind, Scenario, Setting, call, setting};
-use super::world::{PROPERTIES, Step, World};
+use super::world::{CLAIMS, Step, World};
 use crate::seeded::{Run, Series, pick};
 use ringleader_engine::Spec;
 use ringleader_engine::search::random::Random;
@@ -204,7 +204,7 @@ const REFILLED: &str = "a node loses its data and is refilled";
 
 impl Run for Walk {
     type Step = Step;
-    const PROPERTIES: &[&'static str] = &PROPERTIES;
+    const CLAIMS: &[&'static str] = &CLAIMS;
     const SITUATIONS: &[&'static str] = &[COLLECTED, MOVED, REFILLED];
 
     fn start(random: &mut Random) -> Self {

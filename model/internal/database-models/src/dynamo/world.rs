@@ -40,7 +40,7 @@ const OBJECT_BYTES_MAX: usize = 400;
 const TABLE: u64 = 1;
 
 /// The properties that every scenario checks. The module `dynamo` of the protocols states them.
-pub(super) const PROPERTIES: [&str; 12] = [
+pub(super) const CLAIMS: [&str; 12] = [
     "KV-1", "KV-2", "KV-3", "KV-4", "KV-5", "KV-6", "KV-7", "KV-8", "KV-10", "KV-11", "KV-12",
     "KV-13",
 ];
@@ -227,7 +227,7 @@ impl World {
 
     /// Records a violation of `property` unless `holds` is true.
     fn require(&mut self, property: &'static str, holds: bool) {
-        debug_assert!(holds || PROPERTIES.contains(&property));
+        debug_assert!(holds || CLAIMS.contains(&property));
         if !holds && !self.violated.contains(&property) {
             self.violated.push(property);
         }

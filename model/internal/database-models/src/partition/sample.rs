@@ -33,7 +33,7 @@ struct Sample {
 impl Run for Sample {
     /// `None` stands for the end of the faults.
     type Step = Option<Move>;
-    const PROPERTIES: &[&'static str] = &[
+    const CLAIMS: &[&'static str] = &[
         "OWNER-1",
         "OWNER-2",
         "LINEARIZABLE",

@@ -1,7 +1,7 @@
 //! The triggers of the Dynamo properties: the situations without which they hold trivially. These
 //! decide which properties a scenario claims.
 
-use super::{PROPERTIES, World};
+use super::{CLAIMS, World};
 use crate::dynamo::history::{Calls, those};
 use crate::dynamo::scenario::{Call, Cue, Kind, Scenario, Setting};
 use ringleader_engine::Spec;
@@ -51,7 +51,7 @@ pub(in crate::dynamo) fn spec(
         ("KV-12", scenario.recovers && scenario.script.contains(&Cue::Wait)),
     ];
     let mut spec = Spec::new(name, question, scenario);
-    for property in PROPERTIES {
+    for property in CLAIMS {
         spec = spec.always(property, move |_, world| !world.violated.contains(&property));
     }
     spec.separate_starts()
