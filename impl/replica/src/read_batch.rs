@@ -11,7 +11,7 @@
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::Request;
-use ringleader_core::ids::{RequestId, Tick};
+use ringleader_core::ids::{LogIndex, RequestId, Tick};
 use ringleader_core::machine::Input;
 use std::collections::BTreeMap;
 
@@ -20,14 +20,17 @@ use std::collections::BTreeMap;
 pub(crate) struct ReadBatches {
     /// The reads that the Raft machine has not been asked about, oldest first.
     held: Vec<RequestId>,
-    /// For the first read of each batch that the machine has, the other reads of that batch.
-    others: BTreeMap<RequestId, Vec<RequestId>>,
+    /// The reads behind each request of the machine that does not stand for just itself.
+    batches: BTreeMap<RequestId, Vec<RequestId>>,
+    /// The commit index at the previous heartbeat.
+    commit: LogIndex,
 }
 
 impl ReadBatches {
     /// Returns the requests to which the machine's response to `id` applies, and forgets their batch.
     pub(crate) fn take(&mut self, id: RequestId) -> impl Iterator<Item = RequestId> + use<> {
-        std::iter::once(id).chain(self.others.remove(&id).unwrap_or_default())
+        let batch = self.batches.remove(&id);
+        batch.is_none().then_some(id).into_iter().chain(batch.into_iter().flatten())
     }
 }
 
@@ -44,14 +47,28 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Passes the held reads to the machine, unless they would only wait there for a round to end.
     pub(crate) fn flush_reads(&mut self, now: Tick) -> Result<(), StateError> {
-        let ReadBatches { held, others } = &mut self.read_batches;
+        let ReadBatches { held, batches, .. } = &mut self.read_batches;
         if held.is_empty() || self.group.has_open_round() {
             return Ok(());
         }
-        let id = held.remove(0);
-        if !held.is_empty() {
-            others.insert(id, std::mem::take(held));
+        let id = held[0];
+        batches.insert(id, std::mem::take(held));
+        self.feed(now, Input::Request { id, request: Request::Read })
+    }
+
+    /// Starts a round for no read if entries are waiting and none was committed since the previous heartbeat.
+    ///
+    /// A follower answers a heartbeat only once its disk has the earlier entries, but confirms a round at once. Without
+    /// the round, a leader would take slow disks for dead followers and step down, and no election could replace it.
+    pub(crate) fn confirm_if_stalled(&mut self, now: Tick) -> Result<(), StateError> {
+        let (raft, commit) = (&self.group, self.group.commit());
+        let is_stalled = std::mem::replace(&mut self.read_batches.commit, commit) == commit
+            && commit < raft.log().last();
+        if !is_stalled || !raft.is_leader() || raft.has_open_round() {
+            return Ok(());
         }
+        let id = self.next_request();
+        self.read_batches.batches.insert(id, Vec::new());
         self.feed(now, Input::Request { id, request: Request::Read })
     }
 }

@@ -256,10 +256,12 @@ impl<S: ReplicatedState> Replica<S> {
             }
             Event::Receive { message: Message::TakeOver { .. }, .. } if !self.may_lead() => Ok(()),
             Event::Timer(timer) => {
-                if timer == Timer::Heartbeat && self.halted.is_none() {
+                let is_heartbeat = timer == Timer::Heartbeat && self.halted.is_none();
+                if is_heartbeat {
                     self.pause.on_heartbeat(&self.group);
                 }
-                self.feed(now, Input::Timer(timer))
+                self.feed(now, Input::Timer(timer))?;
+                if is_heartbeat { self.confirm_if_stalled(now) } else { Ok(()) }
             }
             Event::Receive { from, message } => self.feed(now, Input::Receive { from, message }),
             Event::Write { id, command } => self.write(now, id, command),
@@ -543,9 +545,14 @@ impl<S: ReplicatedState> Replica<S> {
             self.refuse(id, Refusal::Overloaded);
             return None;
         }
+        let number = self.next_request();
+        self.open.insert(number, Open { id, asked });
+        Some(number)
+    }
+
+    pub(crate) fn next_request(&mut self) -> RequestId {
         self.last_request.0 += 1;
-        self.open.insert(self.last_request, Open { id, asked });
-        Some(self.last_request)
+        self.last_request
     }
 
     fn refuse(&mut self, id: RequestId, refusal: Refusal) {
