@@ -32,6 +32,7 @@ pub mod production;
 mod rebuild;
 mod recovery;
 mod recovery_plan;
+mod registry;
 mod replica_health;
 pub mod resend;
 mod routing;
@@ -71,6 +72,7 @@ pub fn all() -> Vec<Spec> {
         backup::specs,
         global::specs,
         partition::specs,
+        registry::specs,
         member_table::specs,
         member_changes::specs,
         sleep::specs,

@@ -57,7 +57,6 @@ pub(super) struct Instrumented {
 }
 
 impl Instrumented {
-    /// Builds the program. `checks` holds the arguments of each `check` to run.
     pub(super) fn build(root: &Path, build: Build, checks: Vec<Vec<String>>) -> Result<Self> {
         let (profdata, cov) = (tool(root, "llvm-profdata")?, tool(root, "llvm-cov")?);
         let (name, flags) = match build {

@@ -14,7 +14,7 @@ pub(super) mod triggers;
 
 pub use steps::Step;
 
-use super::history::{Calls, History, those};
+use super::history::{Calls, History, members, those};
 use super::observed::Event;
 use super::scenario::{CLIENTS, FIRST_TOKEN, Scenario};
 use crate::cluster::Shared;
@@ -238,13 +238,31 @@ impl World {
         if !std::mem::take(&mut self.has_written) {
             return;
         }
-        let members = self.control.layout.nodes().into_iter();
-        let stored = values_on(members.map(|it| self.node(position(it)).disk()));
+        let nodes = self.control.layout.nodes().into_iter();
+        let stored = values_on(nodes.map(|it| self.node(position(it)).disk()));
         let (history, live) = (self.history.clone(), self.live_calls(scenario));
         self.require("KV-1", history.keeps(history.succeeded & live, stored));
         self.require("KV-1", !scenario.promises_no_loss || history.loses_nothing(stored));
         self.require("KV-4", history.drops(history.succeeded & live, stored));
         self.require("KV-13", history.refused & live & stored == 0);
+        self.require("KV-2", self.every_quorum_has_the_writes(scenario));
+    }
+
+    /// Returns whether any read would meet the acknowledged writes once the ring has changed. This finds a faulty
+    /// transfer at once, whereas a read would have to ask just the owners that lack a write.
+    fn every_quorum_has_the_writes(&self, scenario: &Scenario) -> bool {
+        let (control, (table, quorums)) = (&self.control, &scenario.settings[self.setting]);
+        let overlaps = quorums.r + quorums.w > table.n && !quorums.sloppy;
+        let has_moved = control.layout.epoch > TABLE && control.layout.next.is_none();
+        if !overlaps || !has_moved || control.victim.is_some() {
+            return true;
+        }
+        let stored: Vec<_> = self.ids().map(|it| values_on([self.node(it).disk()])).collect();
+        members(self.history.succeeded & self.live_calls(scenario)).all(|call| {
+            let owners = self.owners(scenario, &self.key(scenario.calls[call].key()));
+            let lacks = |at: &&u8| !self.history.keeps(1 << call, stored[usize::from(**at)]);
+            owners.iter().filter(lacks).count() < quorums.r.into()
+        })
     }
 
     /// Returns the events since the last call. Those of the recovery are left out, because its

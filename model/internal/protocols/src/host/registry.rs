@@ -12,6 +12,7 @@
 //!   does not campaign before it has the group's state.
 //! * `REGISTRY-4` a message reaches a replica only if the replica's peer list has the peer ids of
 //!   both the sender and the receiver. So two holders of a reused slot are never confused.
+//! * `REGISTRY-5` a node follows the latest peer list that it has received, also when a group returns to it.
 //!
 //! Source: the replica tombstones of `CockroachDB` (`docs/RFCS/20150729_replica_tombstone.md`).
 

@@ -94,7 +94,7 @@ impl World {
         self.require("KV-11", false);
     }
 
-    fn owners(&self, scenario: &Scenario, key: &Key) -> Vec<u8> {
+    pub(super) fn owners(&self, scenario: &Scenario, key: &Key) -> Vec<u8> {
         let n = scenario.settings[self.setting].0.n;
         let layout = Some(&self.control.layout).filter(|it| it.table(key.table).is_some());
         layout.iter().flat_map(|it| it.owners(key.slot, n)).map(position).collect()
