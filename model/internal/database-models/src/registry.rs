@@ -169,14 +169,16 @@ impl State {
         self.require("REGISTRY-1", self.started.last() < Some(&record.seat.serial));
         self.require("REGISTRY-2", own.is_some());
         self.started.insert(record.seat.serial);
-        let (config, is_empty) = (record.config(&home()), matches!(record.origin, Origin::Empty(_)));
+        let (config, is_empty) =
+            (record.config(&home()), matches!(record.origin, Origin::Empty(_)));
         let has_state = record.first_log::<u8>().term.0 > 0;
         self.require(
             "REGISTRY-3",
             config.id == record.seat.slot
                 && config.voters.size() > 0
                 && [config.voters.contains(config.id), has_state] == [!is_empty; 2]
-                && config.log_replicas.contains(config.id) == own.is_some_and(Member::is_log_replica),
+                && config.log_replicas.contains(config.id)
+                    == own.is_some_and(Member::is_log_replica),
         );
     }
 
@@ -184,7 +186,8 @@ impl State {
     fn hears_only_its_peers(&self, record: &Record) -> bool {
         // A configured node that has no peer list yet knows the founders.
         let known = if record.roster.version == 0 { &self.lists[0] } else { &record.roster };
-        let members = || self.lists.iter().flat_map(|list| list.members.iter().map(move |it| (list, it)));
+        let members =
+            || self.lists.iter().flat_map(|list| list.members.iter().map(move |it| (list, it)));
         members().all(|(list, from)| {
             members().filter(|it| it.1.node == NODE).all(|(_, to)| {
                 let admission = record.admit(from.node, from.peer_id(), to.peer_id(), list.version);
@@ -245,7 +248,8 @@ impl Model for Moves {
                 state.check_start(&record);
             } else {
                 let old = before.registry.record(state.group);
-                let is_same = old.is_some_and(|it| (it.seat, it.origin) == (record.seat, record.origin));
+                let is_same =
+                    old.is_some_and(|it| (it.seat, it.origin) == (record.seat, record.origin));
                 state.require("REGISTRY-1", is_same);
             }
             state.require("REGISTRY-4", state.hears_only_its_peers(&record));

@@ -1,6 +1,6 @@
 //! Encodes commands and reads, decodes their results, and converts failures to API errors.
 
-use crate::clock::{held_gap_ms, unix_ms};
+use crate::clock::{dispute, held_gap_ms, is_checked, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_group_state::codec::{self, NoResult};
 use ringleader_item::TableName;
@@ -19,6 +19,8 @@ use std::time::Duration;
 pub struct Encoder {
     era: Era,
     now_unix_ms: u64,
+    /// Whether the node had compared its clock with its peers' when it read the time.
+    is_checked: bool,
     held_gap_ms: u64,
     index_lag_ms: u32,
     session: Option<Session>,
@@ -29,6 +31,7 @@ impl Encoder {
         Self {
             era,
             now_unix_ms: unix_ms(),
+            is_checked: is_checked(),
             held_gap_ms: held_gap_ms(),
             index_lag_ms: index_lag.as_millis().try_into().unwrap_or(u32::MAX),
             session: None,
@@ -57,8 +60,12 @@ impl Encoder {
         Self { now_unix_ms, ..self }
     }
 
-    /// Encodes an operation as a log entry.
+    /// Encodes an operation as a log entry. Refuses if the clock is not checked, because every entry
+    /// carries the time, including those of background work.
     pub fn command(self, mut operation: Operation) -> Result<Command, ApiError> {
+        if !self.is_checked {
+            return Err(unchecked_clock());
+        }
         if let Operation::CreateTable(table) = &mut operation {
             table.1.generation = Some(Generation::new(self.era, 0));
         }
@@ -137,6 +144,13 @@ pub fn refused(because: RefusedBecause) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, because.to_string())
 }
 
+/// Returns the error for a write on a node whose clock is not checked. Unless the clocks disagree,
+/// the cause is that no peer answers, which is reported as a missing leader.
+pub(super) fn unchecked_clock() -> ApiError {
+    let disputed = dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
+    disputed.unwrap_or_else(|| refused(RefusedBecause::NoLeader))
+}
+
 pub fn not_understood() -> ApiError {
     let message = "the leader runs another version of this program";
     ApiError::new(ErrorKind::ServiceUnavailable, message)
@@ -147,11 +161,25 @@ mod tests {
     use super::*;
     use ringleader_item::{AttributeValue, Item, PackedItem, Put, TableName};
 
-    const ENCODER: Encoder =
-        Encoder { era: Era(0), now_unix_ms: 0, held_gap_ms: 0, index_lag_ms: 0, session: None };
+    const ENCODER: Encoder = Encoder {
+        era: Era(0),
+        now_unix_ms: 0,
+        is_checked: true,
+        held_gap_ms: 0,
+        index_lag_ms: 0,
+        session: None,
+    };
 
     fn songs() -> TableName {
         TableName::new("songs").unwrap()
+    }
+
+    #[test]
+    fn no_command_carries_an_unchecked_time() {
+        let operation = || Operation::Check(ringleader_table::check::Operation::Redate);
+        assert!(ENCODER.command(operation()).is_ok());
+        let refusal = Encoder { is_checked: false, ..ENCODER }.command(operation()).unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::ServiceUnavailable);
     }
 
     #[test]

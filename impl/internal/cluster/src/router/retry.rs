@@ -78,12 +78,8 @@ impl Router {
     pub async fn await_clock(&self) -> Result<(), ApiError> {
         let mut retries = Retries::default();
         while !clock::is_checked() {
-            // Unless the clocks disagree, the cause is that no peer answers. Report a missing
-            // leader, which follows from that.
             if !Box::pin(retries.wait()).await {
-                let disputed =
-                    clock::dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
-                return Err(disputed.unwrap_or_else(|| encoding::refused(RefusedBecause::NoLeader)));
+                return Err(encoding::unchecked_clock());
             }
         }
         Ok(())
