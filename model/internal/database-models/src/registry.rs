@@ -132,8 +132,9 @@ impl State {
         let is_true = assigned.changes == (before != self.registry)
             && assigned.removes == (has_other_seat && old.is_some())
             && assigned.creates == (has_other_seat && new.is_some());
-        // A group's only member has nobody from whom an empty replica could get the state.
-        let may_create = create && list.members.len() > 1;
+        // A founder never starts empty, and a group's only member has nobody to give it the state.
+        let is_founder = own.is_some_and(|it| list.founders.voters.contains(it.slot));
+        let may_create = create && list.members.len() > 1 && !is_founder;
         let is_followed = match (own, new) {
             _ if old.is_some_and(|it| it.roster.version > list.version) => old == new,
             (Some(own), Some(new)) => new.seat == own.peer_id() && new.roster == *list,
