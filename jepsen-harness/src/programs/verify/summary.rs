@@ -74,7 +74,7 @@ fn model_rows(findings: &Findings) -> Vec<Row> {
     rows
 }
 
-/// Returns a line for each way in which models restrict their network, with the names of those models.
+/// Returns a line for each way in which models restrict their network, with the first few names of those models.
 fn restricted_networks(models: &[Exploration]) -> String {
     let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for Exploration { checked, .. } in models {
@@ -86,7 +86,12 @@ fn restricted_networks(models: &[Exploration]) -> String {
         }
     }
     let line = |(restriction, names): (&str, Vec<&str>)| {
-        format!("  Restricted network ({restriction}): {}\n", names.join(", "))
+        let (named, others) = names.split_at(names.len().min(3));
+        let more = match others.len() {
+            0 => String::new(),
+            others => format!(" and {others} more"),
+        };
+        format!("  Restricted network ({restriction}): {}{more}\n", named.join(", "))
     };
     names.into_iter().map(line).collect()
 }
@@ -183,10 +188,12 @@ mod tests {
             ("crash", "3 replicas"),
             ("churn", "restricted network: on time, 2 terms"),
             ("move", "restricted network: no loss"),
+            ("heal", "restricted network: no loss"),
+            ("wipe", "restricted network: no loss"),
         ];
         assert_eq!(
             restricted_networks(&models.map(model)),
-            "  Restricted network (no loss): split, move\n  Restricted network (on time): churn\n"
+            "  Restricted network (no loss): split, move, heal and 1 more\n  Restricted network (on time): churn\n"
         );
     }
 }
