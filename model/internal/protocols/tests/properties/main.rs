@@ -5,6 +5,7 @@
 mod clock;
 mod control;
 mod dynamo;
+mod global;
 mod host;
 mod recovery;
 mod resend;
