@@ -21,8 +21,8 @@ use crate::cluster::Shared;
 use control::Control;
 use faults::Slow;
 use ringleader_protocols::dynamo::{
-    Area, Config, Context, Durable, Envelope, Input, Key, Layout, MemoryStorage, Message, Object,
-    Output, Peer, Record, Timer,
+    Area, Config, Context, Durable, Envelope, Guarantee, Input, Key, Layout, MemoryStorage,
+    Message, Object, Output, Peer, Record, Timer,
 };
 use ringleader_protocols::host::NodeId;
 use rustc_hash::FxBuildHasher;
@@ -252,13 +252,15 @@ impl World {
     /// transfer at once, whereas a read would have to ask just the owners that lack a write.
     fn every_quorum_has_the_writes(&self, scenario: &Scenario) -> bool {
         let (control, (table, quorums)) = (&self.control, &scenario.settings[self.setting]);
-        let overlaps = quorums.r + quorums.w > table.n && !quorums.sloppy;
+        let is_eventual = table.guarantee(*quorums) == Guarantee::Eventual;
         let has_moved = control.layout.epoch > TABLE && control.layout.next.is_none();
-        if !overlaps || !has_moved || control.victim.is_some() {
+        if is_eventual || !has_moved || control.victim.is_some() {
             return true;
         }
         let stored: Vec<_> = self.ids().map(|it| values_on([self.node(it).disk()])).collect();
-        members(self.history.succeeded & self.live_calls(scenario)).all(|call| {
+        // A call with quorums of its own may have asked for less.
+        let ordinary = those(&scenario.calls, |it| it.quorums.is_none());
+        members(self.history.succeeded & self.live_calls(scenario) & ordinary).all(|call| {
             let owners = self.owners(scenario, &self.key(scenario.calls[call].key()));
             let lacks = |at: &&u8| !self.history.keeps(1 << call, stored[usize::from(**at)]);
             owners.iter().filter(lacks).count() < quorums.r.into()

@@ -30,8 +30,8 @@
 //!
 //! Invariants, checked by the `dynamo` models:
 //! * `KV-1` an acknowledged write stays on some disk until a write that saw it replaces it.
-//! * `KV-2` an acknowledged write is durable on W distinct nodes. If the quorums overlap, every R owners have it after
-//!   a change of the ring too.
+//! * `KV-2` an acknowledged write is durable on W distinct nodes. Unless the guarantee is eventual, any R owners
+//!   together still have it after a change of the ring.
 //! * `KV-3` once the faults end, the owners of a key converge and no hints remain.
 //! * `KV-4` a deleted or replaced value does not return.
 //! * `KV-5` a read keeps the [`Guarantee`] of its settings, even across a ring change.
