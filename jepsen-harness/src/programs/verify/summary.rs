@@ -86,12 +86,12 @@ fn restricted_networks(models: &[Exploration]) -> String {
         }
     }
     let line = |(restriction, names): (&str, Vec<&str>)| {
-        let (named, others) = names.split_at(names.len().min(3));
+        let (first, others) = names.split_at(names.len().min(3));
         let more = match others.len() {
             0 => String::new(),
             others => format!(" and {others} more"),
         };
-        format!("  Restricted network ({restriction}): {}{more}\n", named.join(", "))
+        format!("  Restricted network ({restriction}): {}{more}\n", first.join(", "))
     };
     names.into_iter().map(line).collect()
 }

@@ -13,6 +13,7 @@ pub const DEADLOCK: &str = "NO-DEADLOCK";
 
 /// The checks that a spec adds to the model's own properties. Predicates are referred to by index.
 #[derive(Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 pub(super) struct Checks {
     pub(super) triggers: BTreeSet<(&'static str, usize)>,
     pub(super) disclaimed: BTreeSet<&'static str>,

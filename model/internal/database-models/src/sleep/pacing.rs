@@ -9,15 +9,25 @@ use ringleader_engine::Spec;
 use ringleader_protocols::host::sleep::{Config, Local, Notice, Output, Sleep};
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
 use stateright::{Model, Property};
+use std::sync::LazyLock;
 
 const GROUPS: u64 = 4;
 const LEADER: NodeId = NodeId(0);
 const END: LogEnd = LogEnd { term: Term(1), index: LogIndex(1) };
 
+/// The Raft state of every group, which no action changes. It is built on first use, so that a panic in Raft does not keep
+/// the catalog from being listed.
+static FOLLOWER: LazyLock<Group<()>> = LazyLock::new(|| {
+    let mut follower = Raft::recover(&cluster::config(1), Durable::default(), LogIndex::ZERO);
+    let entries = vec![Entry { term: END.term, payload: Payload::NoOp }];
+    let message =
+        Message::Append { term: END.term, prev: LogEnd::default(), entries, commit: END.index };
+    follower.step(Input::Receive { from: ReplicaId(0), message });
+    follower.group
+});
+
 struct Pacing {
     limits: Config,
-    /// The Raft state of every group, which no action changes.
-    follower: Group<()>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -43,12 +53,7 @@ enum Action {
 pub(super) fn spec() -> Spec {
     let mut limits = Config::of(&cluster::config(1));
     (limits.silence_ticks, limits.wakes_per_tick) = (1, 1);
-    let mut follower = Raft::recover(&cluster::config(1), Durable::default(), LogIndex::ZERO);
-    let entries = vec![Entry { term: END.term, payload: Payload::NoOp }];
-    let message =
-        Message::Append { term: END.term, prev: LogEnd::default(), entries, commit: END.index };
-    follower.step(Input::Receive { from: ReplicaId(0), message });
-    let model = Pacing { limits, follower: follower.group };
+    let model = Pacing { limits };
     Spec::new("sleep-pacing", "whether mass waking is spread out, and delays no append", model)
         .subject("sleep")
         .bounds(format!("1 node, {GROUPS} groups, 1 wake per tick, 1 restart of the leaders' node"))
@@ -76,7 +81,7 @@ impl Model for Pacing {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let State { mut sleep, mut starts, .. } = state.clone();
         let (peer_list, mut out, mut append_waits) = (PeerList::default(), Vec::new(), false);
-        let local = |group| Local::new(group, &self.follower, &peer_list);
+        let local = |group| Local::new(group, &FOLLOWER, &peer_list);
         let leaders = Sleep::new(self.limits, starts);
         match action {
             Action::Tick => sleep.tick(&mut out),
