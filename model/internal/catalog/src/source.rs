@@ -68,7 +68,7 @@ impl SourceFile {
             next_start += line.len();
             let before = depth;
             depth += opened(&code);
-            if is_test || code == "#[cfg(test)]" {
+            if is_test || code == "#[cfg(test)]" || code.starts_with("#[cfg(all(test,") {
                 is_test = depth > 0 || code.starts_with('#');
                 continue;
             }

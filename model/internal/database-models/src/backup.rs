@@ -12,7 +12,7 @@ mod deletion;
 mod restore;
 mod retention;
 
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::backup::{Base, Choice, Clock, Timeline, commit_time, is_settled};
 use stateright::{Model, Property};
 
@@ -73,7 +73,6 @@ pub(crate) fn specs() -> Vec<Spec> {
                 failures: 1,
             },
         )
-        .tier(Tier::Standard)
         .build(),
         deletion::spec(),
         restore::spec(),

@@ -7,7 +7,7 @@
 mod peers;
 mod votes;
 
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::clock::{Clock, HOLD_DOWN_MIN_MS, STEP_HOLD_MS};
 use ringleader_protocols::history::{Ground, may_discard};
 use stateright::{Model, Property};
@@ -30,7 +30,6 @@ pub(crate) fn specs() -> Vec<Spec> {
     vec![
         Spec::new("clock", question, Clocks)
             .subject("partitions")
-            .tier(Tier::Standard)
             .bounds(bounds)
             .trigger("CLOCK-1", |_, state| state.shown != 0)
             .trigger("CLOCK-2", |_, state| state.clock.offset() > 0)

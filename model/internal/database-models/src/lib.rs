@@ -24,6 +24,7 @@ mod founding;
 mod global;
 mod history;
 mod ignored;
+mod load;
 mod member_changes;
 mod member_table;
 pub mod partition;
@@ -78,6 +79,7 @@ pub fn all() -> Vec<Spec> {
         sleep::specs,
         transaction::specs,
         admission::specs,
+        load::specs,
         dynamo::specs,
         cache::specs,
         session_token::specs,

@@ -1,6 +1,6 @@
 //! The model of pending membership changes. An operator promotes, demotes and removes three
 //! members, and cancels those changes, in any order. The leader lags behind the member table, so it
-//! may carry out a change that has already been canceled.
+//! may carry out a change that has already been canceled. A recovery may leave any voter alone.
 
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
@@ -32,7 +32,7 @@ struct State {
     voters: ReplicaSet,
     /// The member that the leader has begun to add to or remove from the voters.
     begun: Option<ReplicaId>,
-    /// The members that Raft has removed while they were leaving.
+    /// The members that Raft has removed while they were leaving, and those that a recovery has given up.
     removed: ReplicaSet,
 }
 
@@ -45,6 +45,7 @@ enum Action {
     /// The leader begins the change that the table asks for.
     Begin(ReplicaId),
     Commit,
+    Recover(ReplicaId),
 }
 
 impl State {
@@ -78,7 +79,7 @@ impl Model for Changing {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for slot in (0..MEMBERS).map(ReplicaId) {
             actions.extend(
-                [Action::Promote, Action::Demote, Action::Retire, Action::Cancel]
+                [Action::Promote, Action::Demote, Action::Retire, Action::Cancel, Action::Recover]
                     .map(|it| it(slot)),
             );
             if state.begun.is_none() && state.is_pending(slot) {
@@ -100,6 +101,13 @@ impl Model for Changing {
                 state.table.apply(index, Edit::Retire(slot.into()), voters).ok()?;
             }
             Action::Cancel(slot) => state.table.reinstate(slot.into(), voters).ok()?,
+            Action::Recover(slot) => {
+                let alone =
+                    Some(ReplicaSet::default().with(slot)).filter(|_| voters.contains(slot))?;
+                state.table.apply(index, Edit::KeepOnly(slot.into()), alone).ok()?;
+                (state.voters, state.begun, state.removed) =
+                    (alone, None, ReplicaSet::first(MEMBERS).without(slot));
+            }
             Action::Begin(slot) => state.begun = Some(slot),
             Action::Commit => {
                 let slot = state.begun.take()?;
@@ -122,7 +130,10 @@ impl Model for Changing {
                 state.with_standing(Standing::Voter) > 0
             }),
             Property::always("PENDING-2", |_, state: &State| {
-                state.removed.iter().all(|slot| state.standing(slot) == Some(Standing::Leaving))
+                state.removed.iter().all(|slot| {
+                    let is_lost = state.table.lost().contains(&slot.into());
+                    state.standing(slot) == (!is_lost).then_some(Standing::Leaving)
+                })
             }),
             Property::sometimes(
                 "the leader carries out a change that was cancelled",

@@ -25,8 +25,8 @@ const TERM_MAX: Term = Term(2);
 pub(crate) fn specs() -> Vec<Spec> {
     let question = "whether learners stay learners, and a slot is reused only once no log names its last holder";
     let bounds = (4, "2 founders, 2 members that hold one slot in turn, 2 terms");
-    vec![
-        Bounded::spec(("member-table", question), bounds, Managing, Bound::Deviations(1))
+    let spec = |(name, deviations, tier)| {
+        Bounded::spec((name, question), bounds, Managing, Bound::Deviations(deviations))
             .subject("embedding")
             .trigger("SLOT-1", |_, state| state.nodes.lists(SECOND))
             .trigger("SLOT-2", |_, state| state.nodes.tables().any(|it| it.has_left(FIRST)))
@@ -34,9 +34,10 @@ pub(crate) fn specs() -> Vec<Spec> {
             .trigger("LEARNER-2", |_, state| state.nodes.has_learner())
             .trigger("LEARNER-3", |_, state| state.nodes.tables().any(|it| it.has_left(IDS[1])))
             .trigger("COMMIT-3", |_, state| state.nodes.applied.len() > 1)
-            .tier(Tier::Standard)
-            .build(),
-    ]
+            .tier(tier)
+            .build()
+    };
+    [("member-table-calm", 0, Tier::Quick), ("member-table", 1, Tier::Standard)].map(spec).into()
 }
 
 struct Managing;

@@ -3,14 +3,17 @@
 //! happen twice.
 //!
 //! A recovery's survey finds every node, but not the partitions that have lost all their replicas.
-//! In this model, a rebuild keeps no partition and fits in one update.
+//! In this model, a rebuild keeps group 0 and the first partition, and fits in one update.
 
+use ringleader_core::group::Membership;
+use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::Spec;
 use ringleader_protocols::control::{
     self, Counters, GroupRecord, NodeInfo, NodeRecord, NodeState, Overview, Record, Update,
 };
-use ringleader_protocols::host::{GroupId, NodeId, PeerList};
-use ringleader_protocols::recovery::{Rebuild, Recovery};
+use ringleader_protocols::host::{GroupId, Member, NodeId, PeerList};
+use ringleader_protocols::recovery::{Rebuild, Recovery, Survivor};
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 
@@ -62,6 +65,25 @@ enum Action {
     },
 }
 
+/// Returns the replica on node 0 of a group that had its second replica on the lost node, and has been forced to go on
+/// without it. Group 0 has no peer list yet.
+fn survivor(group: GroupId, lost: NodeId) -> Survivor {
+    let member = Member::new(ReplicaId(0), NodeId(0), 0, 0);
+    let voters = |count| Membership { voters: ReplicaSet::first(count), ..Membership::default() };
+    let both = PeerList::new(1, vec![member, Member::new(ReplicaId(1), lost, 0, 1)]);
+    Survivor {
+        member,
+        is_log: false,
+        is_halted: false,
+        peers: if group.is_home() { PeerList::default() } else { both },
+        members: voters(1),
+        founders: voters(2),
+        term: Term(1),
+        start: LogIndex::ZERO,
+        end: LogEnd::default(),
+    }
+}
+
 impl State {
     /// Returns the cache as it would be after fetching the changes since its revision.
     fn refreshed_cache(&self) -> Overview {
@@ -81,6 +103,10 @@ impl State {
         let cache = if has_cache { self.cache.clone() } else { Overview::default() };
         let mut rebuild = Rebuild::new(&recovery, self.survivor.clone(), cache);
         self.nodes.iter().for_each(|node| rebuild.note_node(*node));
+        for &group in [GroupId(0)].iter().chain(self.partitions.first()) {
+            let survivor = survivor(group, lost);
+            rebuild.keep_group(group, &survivor, std::slice::from_ref(&survivor), None);
+        }
         rebuild.finish()
     }
 }
@@ -148,7 +174,10 @@ impl Model for Rebuilding {
                 let is_removed = |id| {
                     state.current.nodes.get(id).is_some_and(|it| it.state == NodeState::Removed)
                 };
+                let mut kept =
+                    state.current.groups.values().filter(|it| !it.roster.members.is_empty());
                 state.fenced.iter().all(is_removed)
+                    && kept.all(|it| it.roster.members.len() == 1 && it.shape.storage == 2)
                     && state
                         .current
                         .nodes

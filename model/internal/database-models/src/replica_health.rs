@@ -7,7 +7,7 @@
 
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::Quorum;
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::host::replica_health::{
     Gauge, Grading, HealthLevel, ReplicaHealth, Sample, Voter, successor,
 };
@@ -30,7 +30,6 @@ pub(crate) fn specs() -> Vec<Spec> {
         Spec::new("fitness", question, Cluster)
             .subject("control")
             .bounds(bounds)
-            .tier(Tier::Standard)
             .trigger("FIT-1", |_, state| state.calm_transfers > 0)
             .trigger("FIT-2", |_, state| {
                 !state.have_differed

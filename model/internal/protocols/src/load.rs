@@ -5,6 +5,9 @@
 //! above a threshold for long enough, it returns the token that divides the sample most evenly, or
 //! the reason why no split would help. The result is only advice: any split point is safe.
 //!
+//! Invariant `LOAD-1`: there is advice exactly while the load has lasted long enough, and a split that is advised leaves
+//! much of the load on each side.
+//!
 //! Source: Elhemali et al., `DynamoDB`, USENIX ATC 2022, section 4.4.
 
 use crate::keyspace::range::Token;

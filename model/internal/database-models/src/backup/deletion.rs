@@ -7,7 +7,7 @@
 //! A group's contents are represented by its number of acknowledged writes. A single round
 //! represents all the rounds that a backup needs.
 
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::backup::deletion::{
     Stage, Step, may_begin_system_backup, may_confirm, may_unguard, next_step, takes_writes,
 };
@@ -25,7 +25,6 @@ pub(super) fn spec() -> Spec {
         .trigger("BACKUP-4", |_, state: &State| state.is_gone && state.request == Request::Confirmed)
         .trigger("BACKUP-5", |_, state: &State| state.is_gone && state.is_protected)
         .bounds("2 groups, 1 write, 1 backup, 1 deletion, 2 crashes of the coordinator, 1 damaged file or gap")
-        .tier(Tier::Standard)
         .build()
 }
 

@@ -4,7 +4,7 @@
 //! any order. All machines show the same time, so taking the median of different times is left to
 //! the module `votes`.
 
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::clock::{Clock, STEP_HOLD_MS};
 use stateright::{Model, Property};
 
@@ -24,7 +24,6 @@ pub(super) fn spec() -> Spec {
     );
     Spec::new("clock-peers", question, Peers)
         .subject("partitions")
-        .tier(Tier::Standard)
         .bounds(bounds)
         .trigger("CLOCK-1", |_, state| state.has_followed)
         .trigger("CLOCK-5", |_, state| state.has_followed && state.restarts > 0)

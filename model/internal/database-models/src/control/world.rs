@@ -205,7 +205,9 @@ impl World {
                 (control.log.owned, control.log.defines_table) = (None, false);
                 let config =
                     InitialConfig::new(GroupId::CONTROL, peer_list.clone(), control.log.members);
-                nodes.values_mut().for_each(|node| _ = node.registry.fork(&config));
+                for node in nodes.values_mut() {
+                    node.registry.fork(&config);
+                }
                 planner.discover(GroupId::CONTROL, GroupRecord::new(peer_list, None));
                 groups.insert(GroupId::CONTROL, control);
             }

@@ -83,7 +83,7 @@ fn any_calls(random: &mut Random, nodes: u8, setting: &Setting, has_keys: bool) 
 /// Returns the cues of the features that are on, interleaved at random.
 fn any_script(
     random: &mut Random,
-    (nodes, w): (u8, u8),
+    (nodes, write_quorum): (u8, u8),
     mut is_on: impl FnMut(&mut Random) -> bool,
 ) -> Vec<Cue> {
     let [a, b, c, d, victim] = [(); 5].map(|()| below(random, nodes));
@@ -98,7 +98,7 @@ fn any_script(
         vec![Cue::CreateTable, Cue::DropTable][..=random.below(2)].to_vec(),
         vec![Cue::Wait; 3],
     ];
-    if w > 1 {
+    if write_quorum > 1 {
         parts.extend([vec![Cue::Wipe(victim)], vec![Cue::GiveUp(victim), Cue::Up(victim)]]);
     }
     parts.retain(|_| is_on(random));
@@ -136,6 +136,7 @@ impl Walk {
         Some(Step::Deliver { packet, again: scenario.duplicates > 0 && one_in(random, 8) })
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other timers have no parameter")]
     fn new_step(&self, random: &mut Random) -> Option<Step> {
         let (world, scenario) = (&self.world, &*self.scenario);
         let node = below(random, scenario.nodes);

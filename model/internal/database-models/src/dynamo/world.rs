@@ -79,7 +79,9 @@ impl Node {
     /// Checks `KV-7`: everything that the node derives from its records agrees with them.
     fn is_consistent(&self) -> bool {
         let (records, mut counted) = (&self.storage.records, Durable::default());
-        records.iter().for_each(|(place, record)| counted.count(place, record));
+        for (place, record) in records {
+            counted.count(place, record);
+        }
         let of = |area| {
             let records = records.iter().filter(move |it| it.0.0 == area);
             records.map(|((_, key), record)| (key, &record.object))
@@ -410,7 +412,9 @@ impl World {
             if busy.is_empty() {
                 return;
             }
-            busy.into_iter().for_each(|node| self.fire(scenario, node, Timer::Retry));
+            for node in busy {
+                self.fire(scenario, node, Timer::Retry);
+            }
         }
         self.require("KV-10", false);
     }

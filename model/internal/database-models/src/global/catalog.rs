@@ -29,7 +29,7 @@ pub(crate) fn specs() -> Vec<Spec> {
     quick
         .chain(larger().into_iter().map(|it| it.tier(Tier::Standard)))
         .map(Builder::build)
-        .chain([super::versions::spec()])
+        .chain([super::versions::spec(), super::membership::spec()])
         .chain(super::contact::specs())
         .collect()
 }

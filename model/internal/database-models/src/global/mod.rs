@@ -10,6 +10,7 @@ mod contact;
 mod events;
 mod group;
 mod leader;
+mod membership;
 mod properties;
 mod versions;
 mod world;

@@ -2,7 +2,7 @@
 //! writes, and drop their stamps. The first region is rolled back to a snapshot, and learns of the
 //! rollback before it raises its floor again.
 
-use ringleader_engine::{Spec, Tier};
+use ringleader_engine::Spec;
 use ringleader_protocols::global::{MemberId, Stamp, Version};
 use stateright::{Model, Property};
 
@@ -12,7 +12,6 @@ pub(super) fn spec() -> Spec {
     let question = "whether a comparison mends a region that has gone back, and undoes no write";
     Spec::new("global-comparison", question, Versions)
         .subject("global tables")
-        .tier(Tier::Standard)
         .bounds(format!(
             "2 regions, 1 item, {WRITES_MAX} puts or deletes, 1 rollback of one region"
         ))

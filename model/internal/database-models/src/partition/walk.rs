@@ -38,6 +38,8 @@ pub struct Walk {
     pub(super) state: State<Partitions>,
     /// The packets in flight, oldest first.
     letters: VecDeque<Letter<Packet>>,
+    /// An order to split that is held up for long, while members come and go.
+    held: Option<Letter<Packet>>,
     /// The remaining steps of each group's current membership change.
     tasks: BTreeMap<GroupId, Vec<Step>>,
     /// The number of group ids given out so far. `requests` is the same for request ids.
@@ -70,7 +72,12 @@ enum Kind {
     Transfer(u8, GroupId, ReplicaId),
     /// All clocks advance by the same amount.
     Wait(Tick),
-    Order(Step),
+    Order {
+        step: Step,
+        is_held: bool,
+    },
+    /// The order that was held up arrives.
+    Release,
     /// The control plane begins to add a member to a group, or to remove one.
     Begin(GroupId, Vec<Step>),
     Continue(GroupId),
@@ -114,7 +121,8 @@ impl Walk {
         let state = scenario.start_with(journal);
         let (letters, tasks, calm) =
             (VecDeque::new(), BTreeMap::new(), [5, 12, 30][random.below(3)]);
-        Self { scenario, state, letters, tasks, groups: 1, requests: 0, last_value: 0, calm }
+        let (held, groups, requests, last_value) = (None, 1, 0, 0);
+        Self { scenario, state, letters, held, tasks, groups, requests, last_value, calm }
     }
 
     /// Chooses a random step. Returns `None` if the chosen kind of step is not possible.
@@ -219,7 +227,8 @@ impl Walk {
                 };
                 let cut = pick(random, Self::TOKENS.windows(2).filter(is_inside))?[0];
                 let step = Step::Split(group, cut, GroupId(ROOT.0 + self.groups));
-                control::is_due(&self.state, step).then_some(Kind::Order(step))
+                let is_held = self.held.is_none() && random.below(4) == 0;
+                control::is_due(&self.state, step).then_some(Kind::Order { step, is_held })
             }
             2 if !self.tasks.contains_key(&group) => {
                 let node = pick(random, 0..NODES)?;
@@ -237,6 +246,7 @@ impl Walk {
                 };
                 Some(Kind::Begin(group, steps.into()))
             }
+            7 if self.held.is_some() && random.below(4) == 0 => Some(Kind::Release),
             3..=6 => pick(random, self.tasks.keys().copied()).map(Kind::Continue),
             _ => {
                 let lacks = |id: &u8| control::lacks_peer_list(&self.state, *id, group);
@@ -286,9 +296,16 @@ impl Walk {
                 let nodes = self.state.nodes.all.iter_mut();
                 nodes.flat_map(|it| it.replicas.values_mut()).for_each(|it| it.raft.wait(span));
             }
-            Kind::Order(step) => {
+            Kind::Order { step, is_held } => {
                 self.groups += 1;
                 control::order(&mut self.state, step);
+                if is_held {
+                    self.held = self.state.network.take();
+                }
+            }
+            Kind::Release => {
+                let letter = self.held.take().expect("an order is held");
+                self.scenario.receive(&mut self.state, letter);
             }
             Kind::Begin(group, ref steps) => drop(self.tasks.insert(group, steps.clone())),
             Kind::Continue(group) => self.continue_task(group),
@@ -296,6 +313,7 @@ impl Walk {
     }
 
     /// Ends the faults, and runs the background work until a new router has read every item.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other events stay due")]
     pub(super) fn recover(&mut self) {
         self.letters.clear();
         self.state.network.isolated = None;
@@ -394,7 +412,9 @@ impl Walk {
                 format!("{}: transfer group {group} to {to:?}", name_of(id))
             }
             Kind::Wait(span) => format!("{} ticks pass", span.0),
-            Kind::Order(step) => format!("the control plane: {step:?}"),
+            Kind::Order { step, is_held: false } => format!("the control plane: {step:?}"),
+            Kind::Order { step, is_held: true } => format!("held up, the control plane: {step:?}"),
+            Kind::Release => "the order that was held up arrives".into(),
             Kind::Begin(_, ref steps) => format!("the control plane plans {steps:?}"),
             Kind::Continue(group) => format!("the control plane: {:?}", self.tasks[&group][0]),
         }

@@ -2,6 +2,8 @@
 //!
 //! Like the target tracking of AWS, it scales up after two periods above the target utilization, and down
 //! after fifteen periods well below it.
+//!
+//! Invariant `ADMIT-14`: capacity stays within its bounds, and comes to fit any steady load.
 
 use super::UNIT;
 use super::budget::per_second;

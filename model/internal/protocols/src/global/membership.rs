@@ -1,4 +1,7 @@
 //! Invites and removes replicas, and decides whether a table that stops being global is kept or deleted.
+//!
+//! * `GLOBAL-21` the last table with all items is deleted only if a client has asked its own region for that.
+//! * `GLOBAL-22` another region's request deletes no active table that has a policy or deletion protection.
 
 use super::{MemberId, State, View};
 use alloc::collections::BTreeSet;

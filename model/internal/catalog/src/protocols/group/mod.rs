@@ -4,6 +4,7 @@ pub mod catalog;
 
 mod bounds;
 mod calm;
+mod conversions;
 pub mod describe;
 mod host;
 mod learners;
@@ -260,6 +261,9 @@ impl Protocol for GroupProtocol {
     }
 
     fn on_ask(&self, node: &mut Node<Self>, ask: Ask<Value>, out: &mut Outbox<Self>) {
+        if self.hosts.is_careless {
+            conversions::watch_ask(&ask, out);
+        }
         host::serve(node, ask, out);
     }
 
@@ -363,6 +367,9 @@ impl Protocol for GroupProtocol {
         }
         if machines.1.term() < machines.0.term() || machines.1.commit() < machines.0.commit() {
             out.violate("MACHINE: neither the term nor the commit index goes back");
+        }
+        if self.hosts.is_careless {
+            conversions::watch((before, event), node, out);
         }
         leases::watch_campaign(self, machines, event, out);
         snapshots::watch((before, event), node, out);

@@ -1,11 +1,12 @@
 //! The clients' requests, and the checks of their answers.
 
-use super::{Scenario, World, values, values_on};
-use crate::dynamo::history::those;
+use super::{Scenario, World, position, values, values_on};
+use crate::dynamo::history::{Calls, those};
 use crate::dynamo::scenario::{Call, Kind, Setting};
 use ringleader_protocols::dynamo::{
     Action, Blob, Conflicts, Failure, Guarantee, Input, Quorums, Request, Success,
 };
+use ringleader_protocols::host::NodeId;
 
 /// Returns the action that writes `value`, as a whole or to one attribute.
 pub(super) fn put(conflicts: Conflicts, attribute: u8, value: Blob) -> Action {
@@ -93,11 +94,12 @@ impl World {
         self.history.end(number, call, result.as_ref().ok().map(|it| values(&it.object)));
         self.has_written = true;
         match result {
-            Ok(answer) => self.on_success(scenario, number, answer),
+            Ok(answer) => self.on_success(scenario, (at, number), answer),
             Err(failure) => self.on_failure(scenario, (at, number), failure),
         }
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "any other failure is never justified")]
     fn on_failure(&mut self, scenario: &Scenario, (at, number): (u8, usize), failure: Failure) {
         let call = scenario.calls[number];
         let refusal = refusal(&scenario.settings[self.setting], call);
@@ -118,7 +120,20 @@ impl World {
         }
     }
 
-    fn on_success(&mut self, scenario: &Scenario, number: usize, answer: Success) {
+    /// Returns whether a write quorum of the ring to which the coordinator is moving holds these writes. The transfer may
+    /// have ended already, so nothing else would bring them there.
+    fn next_ring_holds(&self, (table, _): &Setting, (at, call): (u8, Call), writes: Calls) -> bool {
+        let Some(next) = &self.node(at).peer.layout().next else { return true };
+        let owners = next.preference_list(self.key(call.key()).slot, table.n.into());
+        let holds = |it: &&NodeId| {
+            self.control.victim == Some(position(**it))
+                || self.history.keeps(writes, values_on([self.node(position(**it)).disk()]))
+        };
+        owners.iter().filter(holds).count() >= owners.len().min(table.w.into())
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "any other guarantee promises nothing")]
+    fn on_success(&mut self, scenario: &Scenario, (at, number): (u8, usize), answer: Success) {
         let (call, history) = (scenario.calls[number], self.history.clone());
         let (setting, is_read) = (&scenario.settings[self.setting], call.kind == Kind::Get);
         let quorums = call.quorums.unwrap_or(setting.1);
@@ -130,6 +145,10 @@ impl World {
                     || history.keeps(1 << number, values_on([self.node(at).disk()]))
             };
             self.require("KV-2", is_read || self.ids().filter(holds).count() >= quorums.w.into());
+            if guarantee == Guarantee::Strong {
+                let writes = if is_read { values(&answer.object) } else { 1 << number };
+                self.require("KV-2", self.next_ring_holds(setting, (at, call), writes));
+            }
             self.require("KV-6", !is_read || history.keeps_session(number));
             let keeps_guarantee = match guarantee {
                 Guarantee::Causal => !is_read || history.is_causal(number),

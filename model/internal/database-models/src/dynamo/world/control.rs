@@ -192,6 +192,7 @@ impl World {
     }
 
     /// Returns the script's next cue, if it may happen now.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other cues need no condition")]
     pub(in crate::dynamo) fn due_cue(&self, scenario: &Scenario) -> Option<Cue> {
         scenario.script.get(self.cues).copied().filter(|cue| match *cue {
             Cue::Up(node) | Cue::Wipe(node) => self.may_return(node),
@@ -265,7 +266,7 @@ impl World {
             Cue::Drain(_) => {}
             Cue::CreateTable => {
                 let mut table = scenario.settings[self.setting].0.clone();
-                table.name = "u".to_owned();
+                table.name = "u".into();
                 let layout = control.layout.with_table(table);
                 control.second_table = layout.table_named("u").map(|it| it.id);
                 self.publish(Arc::new(layout));

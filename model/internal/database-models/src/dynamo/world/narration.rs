@@ -57,6 +57,7 @@ fn describe_cue(cue: Cue) -> String {
 }
 
 /// Describes the answers that a node has given and, if `tells_input` is set, what it has handled.
+#[expect(clippy::wildcard_enum_match_arm, reason = "other inputs print well as they are")]
 fn notes(event: &Event, tells_input: bool) -> Vec<String> {
     let Event::Step { node, input, outputs, .. } = event else { return Vec::new() };
     let input = match input {

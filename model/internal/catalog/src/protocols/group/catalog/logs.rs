@@ -2,8 +2,8 @@
 
 use super::timed::{IN_TURN_CRASH, IN_TURN_ONE_ENTRY};
 use super::{
-    CALM, CRASH, Entry, LATE_LEADER, LOST_WRITE, OWN_STEP, PERSIST, REPLACED, bounds, group,
-    is_within_bounds,
+    CALM, CALM_ONE_TERM, CRASH, Entry, LATE_LEADER, LOST_WRITE, OWN_STEP, PERSIST, REPLACED,
+    bounds, group, is_within_bounds,
 };
 use crate::protocols::group::{
     AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled,
@@ -150,13 +150,15 @@ fn repaired(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol { mortal: 0b001, after_loss: AfterLoss::Repaired, ..group(terms, commands) }
 }
 
-/// Returns the models of session tokens, with which a read says what its client has already seen.
+/// Returns the models of session tokens, with which a read says what its client has already seen, and one of retries.
 pub(super) fn sessions() -> Vec<Entry> {
     let reader =
         |clients| GroupProtocol { clients, time: Timed { peeks: 3, ..Timed::OFF }, ..group(2, 2) };
     let with = "one client with a session token writes twice and reads three times, anywhere";
     let without = "the same without a token: a read goes back in time";
+    let retried = "a command that is sent again to the same leader; its session expires";
     vec![
+        entry("retries", retried, GroupProtocol { retries: 2, ..group(1, 1) }, 0, &CALM_ONE_TERM),
         entry("tokens", with, reader(Clients::OneWithToken), 0, &CALM),
         Entry {
             expected: Some("MONOTONIC-READS"),
