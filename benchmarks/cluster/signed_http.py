@@ -9,6 +9,7 @@ Measurements:
             that stores nothing
   features  the same on split tables with a stream, an index, transactions and admission, and on /kv
   latency   one client's puts, on the disk and in /dev/shm, and the disk alone
+  links     puts with clear and with encrypted links between the nodes
 
 The clusters of a measurement take turns. A ratio is the median of those of the rounds. The exit code is 1
 if a check fails.
@@ -29,7 +30,7 @@ from itertools import chain
 from pathlib import Path
 from statistics import median, quantiles
 
-from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Signed, Stub, Tools
+from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Signed, Stub, Tools
 from large_tables import Run, common_parser, failures, fill, show
 
 KEYS = 10_000
@@ -166,7 +167,20 @@ def latency(run: Run, stack: ExitStack) -> None:
     show("The disk alone", {"three writers": {"p50, ms": cuts[49], "p99, ms": cuts[98]}})
 
 
-MEASUREMENTS: dict[str, Callable[[Run, ExitStack], None]] = {"puts": puts, "features": features, "latency": latency}
+def links(run: Run, stack: ExitStack) -> None:
+    """Uses the native protocol, because a cluster that checks signatures always has a secret."""
+    secret = Path(stack.enter_context(tempfile.TemporaryDirectory()), "peer.secret")
+    secret.write_text("the secret of a benchmark")
+    rows = []
+    for name, settings in (UNSPLIT, []), ("encrypted links", [f"peer_secret_file = '{secret}'"]):
+        fill(cluster := stack.enter_context(Ringleader(name, run.tools, run.arguments.server, settings)), KEYS)
+        rows.append(Row(name, cluster))
+    compare(run, "Native puts", rows)
+
+
+MEASUREMENTS: dict[str, Callable[[Run, ExitStack], None]] = {
+    it.__name__: it for it in (puts, features, latency, links)
+}
 
 
 def main() -> None:
