@@ -30,7 +30,17 @@ from itertools import chain
 from pathlib import Path
 from statistics import median, quantiles
 
-from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Signed, Stub, Tools
+from clusters import (
+    FOUNDERS,
+    BenchmarkError,
+    Cluster,
+    Etcd,
+    Json,
+    Ringleader,
+    Signed,
+    Stub,
+    Tools,
+)
 from large_tables import Run, common_parser, failures, fill, show
 
 KEYS = 10_000
