@@ -27,6 +27,9 @@ pub(crate) fn specs() -> Vec<Spec> {
             .always(property, move |_, state| !state.violated.contains(property))
             .trigger(property, |_, state| state.started.len() > 1);
     }
+    spec = spec
+        .always("SPLIT-2", |_, state| state.forks_reach_their_members())
+        .trigger("SPLIT-2", |_, state| state.lists.len() > 2);
     let bounds = "1 of 3 nodes, 4 peer lists, any restarts, 1 lost disk, 1 recovery";
     vec![spec.subject("split").bounds(bounds).build()]
 }
@@ -181,6 +184,17 @@ impl State {
                 && config.log_replicas.contains(config.id)
                     == own.is_some_and(Member::is_log_replica),
         );
+    }
+
+    /// Returns whether a split that was planned under any earlier peer list takes effect now only if all the child's
+    /// members are there to apply it.
+    fn forks_reach_their_members(&self) -> bool {
+        let (child, present) = (GroupId(self.group.0 + 1), self.latest().membership());
+        self.lists.iter().all(|list| {
+            let planned = InitialConfig::new(child, list.clone(), list.membership());
+            !planned.is_allowed_under(present)
+                || list.members.iter().all(|it| present.voters.contains(it.slot))
+        })
     }
 
     /// Offers the replica a message between every two members that the group has ever had.
