@@ -2,7 +2,7 @@
 # docker build -t ringleader:0.1.0-local --target local .
 #
 # To use a program that is built already, add --build-context program=DIRECTORY.
-ARG BUILDER=rust:1.95-slim-bookworm
+ARG BUILDER=rust:1.100-slim-bookworm
 ARG BASE=debian:bookworm-slim
 
 FROM $BUILDER AS build

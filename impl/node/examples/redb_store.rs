@@ -86,7 +86,7 @@ impl DiskStateMachine for Store {
 
     /// The range keeps its read transaction alive, so later commands do not show in it.
     fn snapshot(&self) -> Result<Records, BoxError> {
-        let items = self.0.begin_read()?.open_table(ITEMS)?.range::<&[u8]>(..)?;
+        let items = self.0.begin_read()?.open_table(ITEMS)?.range_owned(..)?;
         Ok(Box::new(items.map(|item| {
             let (key, value) = item?;
             Ok([key.value(), b"=", value.value()].concat())

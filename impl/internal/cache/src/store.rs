@@ -96,12 +96,9 @@ pub(super) struct Store(
 
 impl Store {
     pub(super) fn new(bytes: u64) -> Self {
-        // The library also remembers half this many evicted keys, which take a few percent of the
-        // memory.
-        let entries = usize::try_from(bytes / 2_048).unwrap_or(usize::MAX);
+        // The library also remembers evicted keys, which take a few percent of the memory.
         let lifecycle = unsync::DefaultLifecycle::default();
         Self(unsync::Cache::with(
-            entries,
             bytes - bytes / 16,
             Weighter,
             BuildHasherDefault::new(),

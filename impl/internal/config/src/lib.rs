@@ -127,8 +127,7 @@ impl Config {
         // UTF-8 is an error.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
         let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
-        let config =
-            Self::extract(settings.clone()).map_err(|error| unusable(&one_line(*error)))?;
+        let config = Self::extract(settings.clone()).map_err(|error| unusable(&one_line(error)))?;
         let config =
             config.in_cluster(|name| settings.contains(name)).map_err(|it| unusable(&it))?;
         config.check().map_err(|error| unusable(&error))?;

@@ -23,7 +23,7 @@ pub const FOUNDED: &str = "founded.txt";
 
 const MARKER: &str = "node.toml";
 
-type Extracted = Result<Config, Box<figment::Error>>;
+type Extracted = Result<Config, figment::Error>;
 
 impl Config {
     /// Builds the configuration from `settings`, according to the node's origin.
@@ -47,7 +47,7 @@ impl Config {
         // Report a malformed file first, because it seems to contain no setting at all.
         settings.extract::<Flags>()?;
         if !settings.contains("id") && !settings.contains("replicas") {
-            return Err(Box::new("join: name the peer addresses of the cluster's nodes".into()));
+            return Err("join: name the peer addresses of the cluster's nodes".into());
         }
         Ok(settings.extract()?)
     }
@@ -124,11 +124,11 @@ fn configured(settings: Figment, data_dir: &Path) -> Extracted {
     // The store of a joined node has these values too. Starting such a store as node 0 would create
     // a second cluster.
     if members == vec![0].into() && stored.get("id") == Some(&0.into()) {
-        return Err(Box::new(figment::Error::from(format!(
+        return Err(figment::Error::from(format!(
             "join: {} holds the store of a single founder, which needs `id` and `replicas`, or of a node \
              that has lost {JOINED}; a new node needs an empty data_dir",
             data_dir.display()
-        ))));
+        )));
     }
     stored.retain(|name, _| ["id", "groups", "log_replicas"].contains(&name));
     let defaults = format!("members = {members}\nreplicas = []\n{stored}");

@@ -1,7 +1,7 @@
 //! Adapts a file of a [`Disk`](crate::disk::Disk) to redb's storage backend, and paces large writes.
 
 use crate::disk::DiskFile;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::cell::Cell;
 use std::io;
 use std::sync::Arc;
@@ -52,27 +52,27 @@ impl OnDisk {
 }
 
 impl StorageBackend for OnDisk {
-    fn len(&self) -> io::Result<u64> {
-        self.file.length()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file.length()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_at(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.file.read_at(offset, out)?)
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.file.set_length(length)
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.file.set_length(length)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         if self.failed.load(Ordering::Relaxed) {
-            return Err(io::Error::other("an earlier sync of the tree failed"));
+            return Err(io::Error::other("an earlier sync of the tree failed").into());
         }
         self.unsynced.store(0, Ordering::Relaxed);
-        self.file.sync().inspect_err(|_| self.failed.store(true, Ordering::Relaxed))
+        Ok(self.file.sync().inspect_err(|_| self.failed.store(true, Ordering::Relaxed))?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.file.write_at(offset, data)?;
         let length = data.len() as u64;
         let unsynced = self.unsynced.fetch_add(length, Ordering::Relaxed) + length;

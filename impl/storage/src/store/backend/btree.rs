@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::checksummed::Checksummed;
 use super::{
@@ -149,7 +149,7 @@ impl BTree {
             self.open.database().begin_read().map_err(|it| self.errors.convert(it))?;
         let rows = transaction.open_table(ROWS).map_err(|it| self.errors.convert(it))?;
         let (start, mut bytes) = (after.take(), 0);
-        let rest = rows.range::<&[u8]>((start.as_deref().map_or(Unbounded, Excluded), Unbounded));
+        let rest = rows.range((start.as_deref().map_or(Unbounded, Excluded), Unbounded));
         for entry in rest.map_err(|error| self.errors.convert(error))? {
             let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
             bytes +=
@@ -269,7 +269,7 @@ impl Checkpoint for Commit {
         visit: Visit<'_>,
     ) -> Result<()> {
         let range = stored_range(space, span);
-        let entries = self.rows.range::<&[u8]>(&range.start[..]..&range.end[..]);
+        let entries = self.rows.range(&range.start[..]..&range.end[..]);
         let mut entries = entries.map_err(|error| self.errors.convert(error))?;
         while let Some(entry) = direction.next(&mut entries) {
             let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;

@@ -23,7 +23,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::protection::{CHECK_LENGTH_MAX, Protection};
 use crate::disk::SECTOR_LENGTH;
@@ -142,7 +142,7 @@ impl<B: StorageBackend> Checksummed<B> {
         })
     }
 
-    fn write_counted(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write_counted(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.written_bytes.fetch_add(data.len() as u64, Relaxed);
         self.file.write(offset, data)
     }
@@ -155,13 +155,13 @@ impl<B: StorageBackend> Checksummed<B> {
 }
 
 impl<B: StorageBackend> StorageBackend for Checksummed<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let length = self.file.len()?;
         let (groups, rest) = (length / self.group_start(1), length % self.group_start(1));
         Ok(groups * self.group_bytes + rest.saturating_sub(BLOCK_BYTES))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if self.is_encrypted_header(offset, out.len()) {
             let mut sector = [0; SECTOR_LENGTH];
             self.file.read(self.physical(0), &mut sector)?;
@@ -184,7 +184,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         let groups = length.div_ceil(self.group_bytes);
         let mut checksums = self.checksums();
         checksums.blocks.retain(|&group, _| group < groups);
@@ -193,7 +193,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         self.file.set_len(length + groups * BLOCK_BYTES)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let changed = std::mem::take(&mut self.checksums().changed);
         for group in changed {
             // Write a copy of the block, so that readers do not wait for the lock during the write.
@@ -207,7 +207,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if self.is_encrypted_header(offset, data.len()) {
             let mut sector = [0; SECTOR_LENGTH];
             sector[..data.len()].copy_from_slice(data);
@@ -234,7 +234,7 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         Ok(())
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 }
@@ -262,7 +262,8 @@ mod tests {
             assert_eq!(found, data);
             assert_eq!(file.checksums().blocks.len(), CACHED_BLOCKS_MAX);
             file.file.write(file.physical(group_bytes) + 7, &[9]).unwrap();
-            assert_eq!(file.read(at, &mut found).unwrap_err().kind(), io::ErrorKind::InvalidData);
+            let error = io::Error::from(file.read(at, &mut found).unwrap_err());
+            assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         }
     }
 }

@@ -11,7 +11,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use redb::{Database, DatabaseError, ReadableDatabase, TableDefinition, TableError};
+use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
 use super::verified::Verified;
 use crate::disk::Disk;
@@ -61,7 +61,7 @@ impl TreeReader {
             None | Some(1) => Checksums::None,
             Some(2) => {
                 let upgrade = if_present(transaction.open_table(UPGRADE))?;
-                let last = upgrade.map_or(Ok(None), |it| it.get(())).map_err(classify)?;
+                let last = upgrade.map_or(Ok(None), |it| it.get_owned(())).map_err(classify)?;
                 last.map_or(Checksums::All, |key| Checksums::UpTo(key.value().to_vec()))
             }
             Some(found) => {
@@ -82,7 +82,7 @@ impl TreeReader {
     pub(super) fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part> {
         let transaction = self.database.begin_read().map_err(classify)?;
         let items = transaction.open_table(ITEMS).map_err(classify)?;
-        let rest = items.range::<&[u8]>((after.map_or(Unbounded, Excluded), Unbounded));
+        let rest = items.range((after.map_or(Unbounded, Excluded), Unbounded));
         let mut part = PartWriter::new(bytes_max);
         for entry in rest.map_err(classify)? {
             let (key, stored) = entry.map_err(classify)?;

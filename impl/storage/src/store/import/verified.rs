@@ -12,7 +12,7 @@
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 /// redb's page size. redb reads and writes whole pages, except for the file's header.
 const BLOCK: usize = 4096;
@@ -65,11 +65,11 @@ fn blocks(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, u32)> {
 }
 
 impl<B: StorageBackend> StorageBackend for Verified<B> {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.backend.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.backend.read(offset, out)?;
         for (block, found) in blocks(offset, out).filter(|&(_, found)| found != UNKNOWN) {
             let expected = self.update(block, |known| {
@@ -80,29 +80,29 @@ impl<B: StorageBackend> StorageBackend for Verified<B> {
             });
             if found != expected {
                 let error = format!("the block at byte {} fails its checksum", block * BLOCK);
-                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, error).into());
             }
         }
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
         self.checksums().truncate(in_memory(length) / BLOCK);
         self.backend.set_len(length)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.backend.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         for (block, checksum) in blocks(offset, data) {
             self.update(block, |known| *known = checksum);
         }
         self.backend.write(offset, data)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.backend.close()
     }
 }
