@@ -176,7 +176,7 @@ impl Cluster {
             let own = links.get((id + 1) % count, id);
             let dial = |to: usize| links.get(id, to).or(own).map_or(peers[to], Link::address);
             let group: Vec<SocketAddr> = (0..count).map(dial).collect();
-            let runner = namespaces.as_ref().map(|own| own.runner(id)).unwrap_or_default();
+            let runner = namespaces.as_ref().map_or_default(|own| own.runner(id));
             let mut settings = settings.to_owned();
             if count > NODES {
                 settings.extend(["zone = \"", ZONES[id % ZONES.len()], "\"\n"]);

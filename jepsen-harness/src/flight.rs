@@ -22,7 +22,7 @@ pub(crate) fn log_filter() -> String {
 
 /// Checks the replay results in the logs of nodes that have stopped.
 pub(crate) fn row(logs: &[PathBuf]) -> Row {
-    let read = |log| String::from_utf8_lossy(&fs::read(log).unwrap_or_default()).into_owned();
+    let read = |log| String::from_utf8_lossy_owned(fs::read(log).unwrap_or_default());
     judge(&logs.iter().map(read).collect::<Vec<_>>())
 }
 

@@ -48,7 +48,7 @@ impl Scenario {
     #[must_use]
     pub(crate) fn is_supported_by(&self, server: &Path) -> bool {
         let help = Command::new(server).args(["serve", "--help"]).stdin(Stdio::null()).output();
-        let help = help.map(|it| String::from_utf8_lossy(&it.stdout).into_owned());
+        let help = help.map(|it| String::from_utf8_lossy_owned(it.stdout));
         let knows = |flag| help.as_ref().is_ok_and(|help| help.contains(flag));
         (!self.large_tables || knows("--memory-bytes"))
             && (self.partitions == 0 || knows("--split-bytes"))

@@ -32,7 +32,7 @@ fn check(options: &[&str], operations: &[&str]) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_lincheck"));
     command.arg("check").args(options).arg(file.path()).current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = command.output().expect("lincheck runs");
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let said = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
     (output.status.code().expect("an exit code"), said)
 }
 

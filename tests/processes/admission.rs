@@ -70,7 +70,7 @@ fn advise_names_the_command_that_switches_admission_control_on() {
         eventually(|| {
             let (code, said) =
                 cluster.run(&format!("{command} --endpoint {}", cluster.endpoint(0)));
-            (code == 0).then_some(()).ok_or(said)
+            (code == 0).ok_or(said)
         });
     };
     let remedy = "settings --set admission=global";

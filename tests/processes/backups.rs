@@ -142,7 +142,7 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
     assert!(table["TableArn"].to_string().contains("eu-north-1"));
     assert_eq!(table["DeletionProtectionEnabled"], true);
     assert_eq!(table["StreamSpecification"]["StreamViewType"], "NEW_IMAGE");
-    assert!(new.stream_records(0, &table["LatestStreamArn"]).is_empty());
+    assert_eq!(new.stream_records(0, &table["LatestStreamArn"]).first(), None);
     let tags = new.call(0, "ListTagsOfResource", &json!({"ResourceArn": table["TableArn"]}));
     assert_eq!(tags["Tags"][0]["Value"], "v");
     assert!(describe("DescribeTimeToLive").to_string().contains("until"));
@@ -333,9 +333,7 @@ fn a_finished_backup_survives_a_ledger_that_was_set_back() {
     let await_details = |holds: fn(&Value) -> bool| {
         eventually(|| {
             let described = cluster.ask(0, "DescribeBackup", &arn)?;
-            holds(&described["BackupDescription"]["BackupDetails"])
-                .then_some(())
-                .ok_or(described.to_string())
+            holds(&described["BackupDescription"]["BackupDetails"]).ok_or(described.to_string())
         });
     };
     await_details(|it| it["BackupSizeBytes"] != 0);
@@ -548,7 +546,6 @@ fn a_lost_folder_is_named_and_holds_up_only_its_own_table() {
             .call(0, "DescribeBackup", &arn)
             .to_string()
             .contains("DELETED")
-            .then_some(())
             .ok_or("it is available".to_owned())
     });
     cluster.apply_remedy(0, &["backup_lost"], "DeleteBackup", || {

@@ -49,7 +49,7 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
             set_clock(&cluster, id, number, offset_ms);
             eventually(|| {
                 let status = cluster.status(id);
-                (status["faults"]["number"] == number).then_some(()).ok_or(status.to_string())
+                (status["faults"]["number"] == number).ok_or(status.to_string())
             });
             put(id, format!("{id} {number}"));
         }
@@ -77,7 +77,7 @@ fn a_node_that_goes_by_its_machine_follows_a_step_at_once() {
     set_clock(&cluster, 0, 2, YEAR_MS);
     eventually(|| {
         let found = cluster.call(0, "Scan", &json!({"TableName": "events"}));
-        (found["Count"] == 0).then_some(()).ok_or(found.to_string())
+        (found["Count"] == 0).ok_or(found.to_string())
     });
 }
 
@@ -192,7 +192,7 @@ fn an_evacuation_sees_the_backlog_while_the_nodes_dispute_the_time() {
         let (code, said) =
             east.run(&format!("region evacuate --timeout 4 --endpoint {}", east.endpoint(0)));
         assert_ne!(code, 0, "{said}");
-        (said.contains("west is behind") && said.contains("disagree")).then_some(()).ok_or(said)
+        (said.contains("west is behind") && said.contains("disagree")).ok_or(said)
     });
 }
 
@@ -243,7 +243,7 @@ fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
         eventually(|| {
             let get = json!({"TableName": "events", "Key": key});
             let refused = cluster.ask(2, "GetItem", &get).unwrap_err();
-            refused.contains("explicit deny").then_some(()).ok_or(refused)
+            refused.contains("explicit deny").ok_or(refused)
         });
     }
 }

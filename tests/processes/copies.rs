@@ -28,7 +28,7 @@ fn await_survives(cluster: &Cluster, at: usize, losses: u64) {
     eventually(|| {
         let health = cluster.route(at, "GET /ringleader/health")?;
         let is_so = health["status"] == "healthy" && health["survives"] == losses;
-        is_so.then_some(()).ok_or(health.to_string())
+        is_so.ok_or(health.to_string())
     });
 }
 
@@ -37,13 +37,7 @@ fn await_copies(cluster: &Cluster, at: usize, copies: usize) {
     eventually(|| {
         let list = cluster.route(at, "GET /ringleader/partitions")?;
         let has_them = |it: &Value| it["replicas"].as_array().unwrap().len() == copies;
-        list["partitions"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(has_them)
-            .then_some(())
-            .ok_or(list.to_string())
+        list["partitions"].as_array().unwrap().iter().all(has_them).ok_or(list.to_string())
     });
 }
 

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, eventually, until};
 fn await_command(cluster: &Cluster, line: &str, code: i32, words: &str) {
     eventually(|| {
         let (found, said) = cluster.run(&format!("{line} --endpoint {}", cluster.endpoint(0)));
-        (found == code && said.contains(words)).then_some(()).ok_or(format!("{found}: {said}"))
+        (found == code && said.contains(words)).ok_or(format!("{found}: {said}"))
     });
 }
 

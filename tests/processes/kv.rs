@@ -120,7 +120,7 @@ fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
     kv.delete("siblings", key, &plain().context(&all.context)).unwrap();
     assert_eq!(kv.values("siblings", key, &plain()), ["merged"]);
     kv.delete("siblings", key, &plain()).unwrap();
-    assert!(kv.values("siblings", key, &plain()).is_empty());
+    assert_eq!(kv.values("siblings", key, &plain()).first(), None);
 
     for (table, expected) in [
         ("last-write-wins", r#"{"b":null,"c":3}"#),
@@ -138,7 +138,7 @@ fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
     result(kv.0.block_on(kv.1.delete_table("strong"))).unwrap();
     assert_eq!(kv.get("strong", "k", &plain()).unwrap_err(), "no-such-table");
     kv.create("strong", &one("strong")).unwrap();
-    assert!(kv.values("strong", "k", &plain()).is_empty());
+    assert_eq!(kv.values("strong", "k", &plain()).first(), None);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
         });
         for table in ["hinted", "unhinted"] {
             assert_eq!(kv.values(table, "new", &plain().local()), ["v"]);
-            assert!(kv.values(table, "gone", &plain().local()).is_empty());
+            assert_eq!(kv.values(table, "gone", &plain().local()).first(), None);
         }
     }
     kv[0].await_status(|it| it["hint_bytes"] == 0);

@@ -28,9 +28,7 @@ fn await_obstacle(cluster: &Cluster, node: usize, words: &str) {
         let is_it =
             |it: &serde_json::Value| it["kind"] == "next_start" && it.to_string().contains(words);
         let is_reported = report["problems"].as_array().unwrap().iter().any(is_it);
-        (is_reported && report["status"] == "degraded")
-            .then_some(())
-            .ok_or(format!("{words}: {report}"))
+        (is_reported && report["status"] == "degraded").ok_or(format!("{words}: {report}"))
     });
     cluster.expect(&safe_to_stop(cluster, node), 1, "it would not come back");
 }

@@ -193,7 +193,7 @@ fn a_link_needs_a_trusted_certificate_and_the_same_secret() {
             client(region, 1).with_access(Access::default().encrypted(&authority, None).unwrap());
         eventually(|| {
             let said = format!("{:?}", runtime.block_on(client.call(operation, body)));
-            said.contains(words).then_some(()).ok_or(said)
+            said.contains(words).ok_or(said)
         });
     };
     let _west = {

@@ -121,7 +121,7 @@ fn expire(reads: &mut Vec<Read>, unix_s: i64) {
     for (table, items) in tables(reads) {
         expired.extend(items.iter().filter(has_expired).map(|it| (table.clone(), key_of(it))));
     }
-    assert!(!expired.is_empty());
+    assert_ne!(expired.len(), 0);
     reads.retain(|it| it.operation == "Scan");
     for Read { request, answer, .. } in reads {
         let mut items = answer["Items"].as_array().unwrap().clone();
@@ -235,7 +235,7 @@ fn a_majority_of_version_1_serves_at_level_8_and_the_last_member_catches_up() {
     let key = json!({"TableName": table, "Key": item});
     eventually(|| {
         let found = cluster.ask(2, "GetItem", &key)?;
-        (found["Item"] == item).then_some(()).ok_or(found.to_string())
+        (found["Item"] == item).ok_or(found.to_string())
     });
     cluster.call(2, "DeleteItem", &key);
     compare(&cluster, &reads);

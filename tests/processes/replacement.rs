@@ -168,7 +168,7 @@ fn a_small_third_node_holds_the_log_replicas_of_a_new_cluster() {
     let small = cluster.status(2)["id"].take();
     eventually(|| {
         let logs = cluster.status(0)["log_replicas"].take();
-        (logs == json!([small])).then_some(()).ok_or(logs.to_string())
+        (logs == json!([small])).ok_or(logs.to_string())
     });
     // The log replica counts toward the majority.
     stop(&mut nodes[0]);

@@ -52,7 +52,7 @@ fn no_request_fails_or_counts_twice_while_a_table_splits_and_nodes_restart_and_d
         let until = |what: &str, holds: &dyn Fn() -> bool| {
             eventually(|| {
                 assert!(!writers.iter().any(std::thread::ScopedJoinHandle::is_finished), "{what}");
-                holds().then_some(()).ok_or(what.to_owned())
+                holds().ok_or(what.to_owned())
             });
         };
         let writes_go_on = || {

@@ -91,7 +91,7 @@ fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
         let of = |table| all.as_array().unwrap().iter().filter(move |it| it["table"] == table);
         let is_refused = |it: &Value| it["not_split"].to_string().contains("one hot partition key");
         let is_done = of("songs").count() >= 2 && of("hot").map(is_refused).eq([true]);
-        is_done.then_some(()).ok_or(all.to_string())
+        is_done.ok_or(all.to_string())
     });
 }
 
@@ -161,7 +161,7 @@ fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane()
     // replicas.
     eventually(|| {
         let all = partitions_when(&cluster, 2, |_| true);
-        all.iter().any(|it| it["leader"] == 2).then_some(()).ok_or(format!("{all:?}"))
+        all.iter().any(|it| it["leader"] == 2).ok_or(format!("{all:?}"))
     });
 
     let mut joined = Vec::new();
@@ -220,7 +220,7 @@ fn with_credentials_a_drain_must_be_signed() {
     let drain = |flags| format!("drain --node 9 --endpoint {}{flags}", cluster.endpoint(0));
     eventually(|| {
         let (_, said) = cluster.run(&drain(" --credentials keys"));
-        said.contains("the cluster has no node 9").then_some(()).ok_or(said)
+        said.contains("the cluster has no node 9").ok_or(said)
     });
     cluster.expect(&drain(""), 2, "take only signed requests");
     cluster.expect(&drain(" --credentials wrong"), 2, "InvalidSignature");

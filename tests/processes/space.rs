@@ -34,7 +34,7 @@ fn await_tables(cluster: &Cluster, tables: u64) {
         let files = store_files(&cluster.path("data-0"));
         let bytes: u64 = files.iter().filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum();
         let is_close = bytes.abs_diff(tables * table_bytes) < table_bytes / 2;
-        is_close.then_some(()).ok_or(format!("{bytes} bytes for {tables} tables"))
+        is_close.ok_or(format!("{bytes} bytes for {tables} tables"))
     });
 }
 
@@ -169,7 +169,7 @@ fn one_full_disk_of_three_stops_no_write_and_its_replicas_move_to_a_node_with_ro
         let health = cluster.route(0, "GET /ringleader/health")?;
         let replicas = |at: usize| &health["nodes"][at]["replicas"];
         assert_eq!(replicas(small), 0, "{health}");
-        (replicas(2) == 0 && health["survives"] == 1).then_some(()).ok_or(health.to_string())
+        (replicas(2) == 0 && health["survives"] == 1).ok_or(health.to_string())
     });
     cluster.apply_remedy(0, &["disk_full"], "enlarge the disk", || {
         for id in [2, small] {
@@ -203,7 +203,7 @@ fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     eventually(|| {
         let count =
             segments().filter(|it| it.path().extension().is_some_and(|it| it == "wal")).count();
-        (count == 2).then_some(()).ok_or(format!("{count} segments"))
+        (count == 2).ok_or(format!("{count} segments"))
     });
     set_capacity(&cluster, 1, RESERVE + (32 << 20) + 2_500_000);
     let small = json!({"TableName": "small", "Item": key(0)});

@@ -3,7 +3,7 @@
 //! The state is a map. A command consists of an 8-byte key and its new value, and returns the
 //! length of the old value. A query is a key, and returns its value.
 
-use redb::{Database, Durability, ReadableDatabase, TableDefinition};
+use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
 use ringleader_node::embed::{Batch, BoxError, DiskStateMachine, Records, StateMachine};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -95,7 +95,7 @@ impl DiskStateMachine for Store {
     }
 
     fn query(&self, key: &[u8]) -> Result<Vec<u8>, BoxError> {
-        let value = self.0.begin_read()?.open_table(ITEMS)?.get(key)?;
+        let value = self.0.begin_read()?.open_table(ITEMS)?.get_owned(key)?;
         Ok(value.map(|it| it.value().to_vec()).unwrap_or_default())
     }
 

@@ -205,8 +205,7 @@ impl KvClient {
         body: &[u8],
         options: &Options,
     ) -> Outcome<Versions> {
-        let [r, w] =
-            [options.r, options.w].map(|it| it.map(|count| count.to_string()).unwrap_or_default());
+        let [r, w] = [options.r, options.w].map(|it| it.map_or_default(|count| count.to_string()));
         let Options { local, sloppy, .. } = options;
         let target = format!(
             "{}/{}?local={local}&r={r}&sloppy={sloppy}&w={w}",

@@ -70,7 +70,7 @@ impl Trusted {
             return Err(refusal);
         }
         let is_trusted = self.certificates.iter().any(|it| it == certificate);
-        is_trusted.then_some(()).ok_or_else(|| {
+        is_trusted.ok_or_else(|| {
             Error::General(
                 "the certificate is that of an authority, so it must itself be in the file of trusted certificates"
                     .to_owned(),

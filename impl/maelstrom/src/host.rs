@@ -191,7 +191,7 @@ impl Host {
             Ask::SendPulled { .. } => {}
             Ask::SendRange { to, term, prev, last, commit } => {
                 let entries = self.log.get(place(prev.index)..place(last.index));
-                let entries = entries.map(<[_]>::to_vec).unwrap_or_default();
+                let entries = entries.map_or_default(<[_]>::to_vec);
                 // If the term differs, the entries have been replaced. Send nothing then, and the
                 // leader will retry.
                 if entries.last().is_some_and(|entry| entry.term == last.term) {

@@ -2,7 +2,7 @@
 //! `redb_store init ID DIRECTORY ADDRESS...` once for each member, and then `redb_store run` with the same arguments.
 //! It reads lines: `KEY=VALUE` stores a value and prints the old one, `KEY=` deletes it, and `KEY` reads it.
 
-use redb::{Database, Durability, ReadableDatabase, Table, TableDefinition};
+use redb::{Database, Durability, ReadableDatabase, ReadableTable, Table, TableDefinition};
 use ringleader_node::embed::{Batch, BoxError, Config, DiskStateMachine, Error, Member, Records};
 use std::path::Path;
 
@@ -28,7 +28,7 @@ fn put(items: &mut Items, command: &[u8]) -> Result<Vec<u8>, BoxError> {
         Some((key, [])) => items.remove(key)?,
         Some((key, value)) => items.insert(key, value)?,
     };
-    Ok(old.map(|it| it.value().to_vec()).unwrap_or_default())
+    Ok(old.map_or_default(|it| it.value().to_vec()))
 }
 
 impl Store {
@@ -72,8 +72,8 @@ impl DiskStateMachine for Store {
     }
 
     fn query(&self, key: &[u8]) -> Result<Vec<u8>, BoxError> {
-        let value = self.0.begin_read()?.open_table(ITEMS)?.get(key)?;
-        Ok(value.map(|it| it.value().to_vec()).unwrap_or_default())
+        let value = self.0.begin_read()?.open_table(ITEMS)?.get_owned(key)?;
+        Ok(value.map_or_default(|it| it.value().to_vec()))
     }
 
     /// A durable commit covers all earlier ones. It also creates the tables of a new file.

@@ -250,7 +250,6 @@ impl<S: ReplicatedState + 'static> Node<S> {
     ///
     /// # Panics
     /// On a node without a store.
-    #[must_use]
     pub fn start_data_loss_detection(&self, runs: Runs, end: u64) -> LocalBoxFuture<()> {
         let (network, peers) = (Rc::clone(&self.0.network), self.peers());
         network.data_loss.start(runs, end, self.store().expect("a witness needs a store"), &peers);

@@ -197,7 +197,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let full = self.0.local.space.full.borrow();
         let has_full_voter = |host: &Host<S>| {
             host.groups().any(|group| {
-                let voters = host.replica(group).map(|it| it.group().voters()).unwrap_or_default();
+                let voters = host.replica(group).map_or_default(|it| it.group().voters());
                 voters
                     .iter()
                     .filter_map(|slot| host.node_of(group, slot))
@@ -212,8 +212,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// That time shrinks as space runs out.
     fn take_measurement(&self, measured: Option<(DiskSpace, u64)>) -> Duration {
         let Some((space, reserve_bytes)) = measured else { return *SPACE_INTERVAL.end() };
-        let (known, stats) =
-            (&self.0.local.space, self.store().map(Store::stats).unwrap_or_default());
+        let (known, stats) = (&self.0.local.space, self.store().map_or_default(Store::stats));
         let was_full = known.report.get().is_some_and(|it| it.is_full);
         let promised = stats.delta_bytes as u64 + stats.level_0_bytes;
         // Require a margin before a full disk counts as having room again, so that the state does

@@ -16,7 +16,6 @@ use std::process::ExitCode;
 /// The exit code is 0 for success or a requested stop, 2 for bad arguments or configuration, 3 if the cluster did
 /// not answer, and 4 if the storage failed. `validate` exits with 1 for a violation, and with 3 if it has no verdict.
 /// `status --check` and `safe-to-stop` exit with 1 if their answer is no.
-#[must_use]
 pub fn run() -> ExitCode {
     match cli::run() {
         Ok(code) => code,

@@ -440,7 +440,7 @@ async fn await_replicas(
     deadline: Instant,
 ) -> Result<()> {
     for of_node in workers.chunk_by_mut(|one, other| one.node == other.node) {
-        let (worker, mut is_behind) = (&mut of_node[0], false);
+        let (worker, mut is_behind) = (&mut *of_node[0], false);
         loop {
             if worker.perform(read).await? {
                 is_behind = worker.is_behind;

@@ -191,7 +191,6 @@ struct RunArguments {
 }
 
 /// Runs `jepsen` with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     match Arguments::parse().command {
         Command::List => command::main(async { command::print(&list(), 0).map(|()| 0) }),
@@ -355,7 +354,7 @@ fn text(seed: u64, directory: &Path, outcome: &Outcome) -> String {
 fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
     let (workloads, faults) = system.names();
     let name = |value: &dyn Fn() -> Option<PossibleValue>| {
-        value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+        value().map_or_default(|it| it.get_name().to_owned())
     };
     let mut words = vec!["run".to_owned()];
     for (option, value) in [

@@ -148,7 +148,6 @@ impl Findings {
 }
 
 /// Runs `verify` with the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     command::main(verify(Arguments::parse()))
 }

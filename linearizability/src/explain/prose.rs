@@ -188,7 +188,7 @@ impl<'a> Prose<'a> {
         let bare = |text: &str| text.trim_matches(['"', ':', '#']).to_owned();
         let mut written = others().filter_map(|it| self.formatter.written(it.action));
         let alike = written.find(|it| bare(it) == bare(value));
-        let alike = alike.map(|it| format!(" ({it} was)")).unwrap_or_default();
+        let alike = alike.map_or_default(|it| format!(" ({it} was)"));
         format!("{value} was never written{alike}; operations that failed do not count.")
     }
 

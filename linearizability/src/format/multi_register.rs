@@ -104,7 +104,7 @@ impl Dialect for Notation {
         let is_same =
             invoked.clone().count() == done.clone().count() && invoked.zip(done).all(confirms);
         if !is_same && !asked.steps.is_empty() {
-            let found = record.value.as_ref().map(Datum::to_string).unwrap_or_default();
+            let found = record.value.as_ref().map_or_default(Datum::to_string);
             let invoked = "other writes".to_owned();
             return Err(Problem::Mismatch { field: "value", found, line, invoked });
         }

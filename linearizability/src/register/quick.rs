@@ -173,7 +173,7 @@ fn is_idle(outline: &Outline, value: u8) -> bool {
 /// The slots of a set.
 fn slots(mut set: Slots) -> impl Iterator<Item = Slots> {
     std::iter::from_fn(move || {
-        let lowest = set & set.wrapping_neg();
+        let lowest = set.isolate_lowest_one();
         set ^= lowest;
         (lowest != 0).then_some(lowest)
     })
@@ -393,7 +393,7 @@ impl<'a> Quick<'a> {
         }
         let mut writes = from.available & self.pending.writes;
         while writes != 0 && !from.idle {
-            let mut slot = writes & writes.wrapping_neg();
+            let mut slot = writes.isolate_lowest_one();
             let value = self.outline_in(slot).writes;
             let equal = writes & self.pending.writes_of[value as usize];
             writes ^= equal;

@@ -195,7 +195,7 @@ fn a_binary_history_of_version_1_is_read() {
 fn conversion_keeps_every_entry() {
     for file in corpus() {
         let entries = all_entries(&file).unwrap();
-        assert!(!entries.is_empty());
+        assert_ne!(entries.len(), 0);
         assert_eq!(all_entries(&as_binary(&entries)).unwrap(), entries);
         // JSON has no keywords, so the first conversion turns them into strings. Further
         // conversions change nothing.

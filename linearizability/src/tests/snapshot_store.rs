@@ -62,7 +62,7 @@ pub(crate) fn history(transactions: usize, lists: bool, seed: u64) -> String {
                 value += &step;
                 continue;
             }
-            let mut found = store.get(&key).map(|it| it.0.clone()).unwrap_or_default();
+            let mut found = store.get(&key).map_or_default(|it| it.0.clone());
             found.extend(writes.iter().filter(|it| it.0 == key).map(|it| it.1));
             let last = found.last().map_or("nil".to_owned(), u64::to_string);
             let _ = write!(asked, "[:r {key} nil]");

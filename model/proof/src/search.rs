@@ -133,7 +133,7 @@ impl Search<'_> {
             let extent = instance.extents[sort];
             let smaller = (1..extent.named()).filter_map(|size| match extent {
                 Extent::AtMost(_) => Some(Extent::AtMost(size)),
-                Extent::Naturals(_) => Some(Extent::Naturals(size)).filter(|_| size > 1),
+                Extent::Naturals(_) => (size > 1).then_some(Extent::Naturals(size)),
                 Extent::Any | Extent::Exactly(_) => None,
             });
             let found = self.first(smaller.map(|it| instance.clone().with(sort, it)))?;

@@ -43,7 +43,7 @@ pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T
 /// Waits until a condition holds.
 #[track_caller]
 pub(crate) fn until(mut holds: impl FnMut() -> bool) {
-    eventually(|| holds().then_some(()).ok_or_else(|| "the condition never held".to_owned()));
+    eventually(|| holds().ok_or_else(|| "the condition never held".to_owned()));
 }
 
 /// Unpacks `fixtures/NAME.tar.gz` into a directory. The files get the current time as their
@@ -212,7 +212,7 @@ impl Cluster {
     pub(crate) fn await_health(&self, id: usize, words: &str) {
         eventually(|| {
             let report = self.text(id, "GET /ringleader/health");
-            report.contains(words).then_some(()).ok_or(report)
+            report.contains(words).ok_or(report)
         });
     }
 
@@ -238,9 +238,7 @@ impl Cluster {
         });
         assert!(found.iter().all(|it| it["remedy"].as_str().unwrap().contains(words)), "{found:?}");
         let result = apply();
-        eventually(|| {
-            problems().and_then(|(left, health)| left.is_empty().then_some(()).ok_or(health))
-        });
+        eventually(|| problems().and_then(|(left, health)| left.is_empty().ok_or(health)));
         result
     }
 
@@ -305,7 +303,7 @@ impl Cluster {
             let health = self.route(0, "GET /ringleader/health")?;
             let groups = &health["groups"];
             let is_so = groups["total"].as_u64() > Some(1) && groups["short_of_copies"] == 0;
-            is_so.then_some(()).ok_or(health.to_string())
+            is_so.ok_or(health.to_string())
         });
     }
 

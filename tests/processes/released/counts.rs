@@ -23,7 +23,7 @@ fn sampled_counts_open_and_become_exact() {
             eventually(|| {
                 let answer = cluster.ask(0, operation, &json!({ "TableName": table }))?;
                 let found = answer.pointer(member);
-                (found == Some(&items[table])).then_some(()).ok_or(format!("{table}: {found:?}"))
+                (found == Some(&items[table])).ok_or(format!("{table}: {found:?}"))
             });
         }
     }

@@ -31,7 +31,7 @@ fn outboxes_users_and_policies_open_and_go_on() {
         eventually(|| {
             let found =
                 region.ask(0, "Scan", &json!({"TableName": "orders", "ConsistentRead": true}))?;
-            covers(&found, expected).then_some(()).ok_or(found.to_string())
+            covers(&found, expected).ok_or(found.to_string())
         });
     };
     for (region, scan) in &regions {

@@ -31,7 +31,7 @@ fn await_members(cluster: &Cluster, [first, second]: [u64; 2], log: u64) {
                 == expected
         };
         let all = document["partitions"].as_array().unwrap();
-        (all.len() > 2 && all.iter().all(has_them)).then_some(()).ok_or(document.to_string())
+        (all.len() > 2 && all.iter().all(has_them)).ok_or(document.to_string())
     });
     for (table, count) in [("small", 2), ("large", 40)] {
         let scan = json!({"TableName": table, "ConsistentRead": true});

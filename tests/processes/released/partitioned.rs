@@ -52,7 +52,7 @@ fn opens_with_everything(engine: &str) {
     // Node 2 was down while these keys were written.
     eventually(|| {
         let status = cluster.route(2, "GET /ringleader/kv")?;
-        (status["hints_received"].as_u64() > Some(0)).then_some(()).ok_or(status.to_string())
+        (status["hints_received"].as_u64() > Some(0)).ok_or(status.to_string())
     });
     for id in NODES {
         for (path, values) in &recorded.keys {
@@ -60,7 +60,7 @@ fn opens_with_everything(engine: &str) {
                 let mut found =
                     cluster.route(id, &format!("GET {path}?local=true"))?["values"].take();
                 found.as_array_mut().unwrap().sort_by_key(Value::to_string);
-                (found == *values).then_some(()).ok_or(format!("{path} at node {id}: {found}"))
+                (found == *values).ok_or(format!("{path} at node {id}: {found}"))
             });
         }
     }
@@ -68,7 +68,7 @@ fn opens_with_everything(engine: &str) {
     for id in NODES {
         eventually(|| {
             let status = cluster.status(id);
-            (status["feature_level"] == 9).then_some(()).ok_or(status.to_string())
+            (status["feature_level"] == 9).ok_or(status.to_string())
         });
     }
 }

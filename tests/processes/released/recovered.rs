@@ -45,7 +45,7 @@ impl Region {
         eventually(|| {
             let found = self.cluster.ask(0, operation, request)?;
             let error = || format!("{operation} {request}\nfound {found}\nexpected {expected}");
-            covers(&found, expected).then_some(()).ok_or_else(error)
+            covers(&found, expected).ok_or_else(error)
         });
     }
 
@@ -133,7 +133,7 @@ fn opens_and_goes_on(release: &str) {
     eventually(|| {
         let (code, said) = east.cluster.run(&format!("check --endpoint {to_east}"));
         assert_ne!(code, 1, "{said}");
-        (code == 0).then_some(()).ok_or(said)
+        (code == 0).ok_or(said)
     });
 }
 

@@ -186,7 +186,7 @@ impl AuditLog {
         if queue.len() + line.len() >= QUEUE_BYTES_MAX {
             return self.dropped.update(|it| it + 1);
         }
-        queue.extend(line.bytes().chain([b'\n']));
+        queue.extend(line.bytes().chain(*b"\n"));
         self.queued.update(|it| it + 1);
         self.arrived.notify_one();
     }

@@ -103,7 +103,7 @@ fn check_name(name: &str) -> Result<(), String> {
 }
 
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
-    holds.then_some(()).ok_or_else(otherwise)
+    holds.ok_or_else(otherwise)
 }
 
 fn missing(what: &str, name: &str) -> String {

@@ -244,5 +244,5 @@ async fn refresh(registry: Registry) -> Result<(), ApiError> {
             "Keys and policies cannot be confirmed, because the control plane does not answer",
         )
     };
-    registry.refresh().await.then_some(()).ok_or_else(silent)
+    registry.refresh().await.ok_or_else(silent)
 }

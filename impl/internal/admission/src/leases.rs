@@ -55,7 +55,7 @@ impl Slot {
     pub(super) fn update(&self, lease_limit: u64, partition: Option<&Partition>) {
         self.lease.borrow_mut().set_limit(lease_limit);
         self.group.set(partition.map(|it| it.group));
-        self.nodes.replace(partition.map(|it| it.nodes.clone()).unwrap_or_default());
+        self.nodes.replace(partition.map_or_default(|it| it.nodes.clone()));
     }
 
     pub(super) fn held(&self) -> u64 {

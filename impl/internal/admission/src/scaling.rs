@@ -64,7 +64,7 @@ pub(super) fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), ApiError
 }
 
 fn policy_of(table: &Table, source: &Source, access: Access) -> Option<Policy> {
-    let index = source.index.as_ref().map(|it| format!(":{it}")).unwrap_or_default();
+    let index = source.index.as_ref().map_or_default(|it| format!(":{it}"));
     parse_policy(
         table.description.definition.tags.get(&format!("{TAG_PREFIX}{}{index}", access.name()))?,
     )

@@ -89,20 +89,20 @@ fn serve(admission: &Rc<Admission>) {
     let this = weak.clone();
     node.serve(PeerService::NodeBudget.into(), move |_, message| {
         let answer = this.upgrade().zip(decode(&message)).map(|(this, it)| this.admit_here(it));
-        Box::pin(ready(answer.as_ref().map(encode).unwrap_or_default()))
+        Box::pin(ready(answer.as_ref().map_or_default(encode)))
     });
     let this = weak.clone();
     node.serve(PeerService::Usage.into(), move |_, message| {
         let usage =
             this.upgrade().zip(decode::<Vec<_>>(&message)).map(|(this, it)| this.local_usage(&it));
-        Box::pin(ready(usage.as_ref().map(encode).unwrap_or_default()))
+        Box::pin(ready(usage.as_ref().map_or_default(encode)))
     });
     let this = weak.clone();
     node.serve(PeerService::CapacityLease.into(), move |_, message| {
         let parts = this.upgrade().zip(decode(&message));
         Box::pin(async move {
             let Some((this, request)) = parts else { return bytes::Bytes::new() };
-            this.grant(request).await.as_ref().map(encode).unwrap_or_default()
+            this.grant(request).await.as_ref().map_or_default(encode)
         })
     });
     node.listen(PeerService::TableChanged.into(), move |_, message| {
@@ -260,7 +260,7 @@ impl Admission {
     async fn reload(&self, name: &TableName) {
         // This node's router learns of splits only through its own requests, so refresh its
         // partition map if another router has shown it to be stale.
-        let sources = self.cached(name).map(|it| it.sources.clone()).unwrap_or_default();
+        let sources = self.cached(name).map_or_default(|it| it.sources.clone());
         for source in sources.iter().filter(|it| it.is_map_stale.take()) {
             let _ = timeout(
                 RELOAD_TIMEOUT,

@@ -117,7 +117,7 @@ pub fn backup_manifest(id: &str) -> String {
 }
 
 pub fn backup_data(id: &str, attempt: Option<u32>, number: u64) -> String {
-    let suffix = attempt.map(|it| format!("-{it}")).unwrap_or_default();
+    let suffix = attempt.map_or_default(|it| format!("-{it}"));
     format!("backups/{id}/data/{number:012}{suffix}")
 }
 

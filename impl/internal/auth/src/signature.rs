@@ -187,9 +187,7 @@ impl Verifier {
         } else {
             self.credentials.find(access_key).iter().any(is_same)
         };
-        is_right
-            .then_some(())
-            .ok_or_else(|| invalid("The key or its password is wrong.".to_owned()))
+        is_right.ok_or_else(|| invalid("The key or its password is wrong.".to_owned()))
     }
 
     /// Returns the secrets of an access key whose session token is `token`. Fails if there are

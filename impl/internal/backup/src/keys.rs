@@ -91,7 +91,7 @@ async fn ask(
 pub(super) async fn answer(archive: Option<&Archive>, name: &[u8]) -> Bytes {
     let name = str::from_utf8(name).ok().filter(|it| bucket::check_prefix(it).is_ok());
     let Some((archive, name)) = archive.zip(name) else { return Bytes::new() };
-    archive.frame_for_peer(name).await.map(|it| [READ, &it].concat().into()).unwrap_or_default()
+    archive.frame_for_peer(name).await.map_or_default(|it| [READ, &it].concat().into())
 }
 
 impl Coordinator {

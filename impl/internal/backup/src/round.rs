@@ -164,7 +164,7 @@ impl Coordinator {
             journals,
             copy: timeline.next_base,
             items,
-            common_ms: Some(series.common_ms).filter(|_| series.timeline.base.is_some()),
+            common_ms: series.timeline.base.is_some().then_some(series.common_ms),
             others,
             replicas: Some(replicas.clone()),
             writer: self.backups.writer(),

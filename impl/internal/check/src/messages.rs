@@ -85,7 +85,7 @@ impl Checker {
                 Some(Response::Progress(pass.progress()))
             }
             Request::Progress if self.leads() => Some(Response::Progress(
-                self.requested.borrow().as_ref().map(|it| it.progress()).unwrap_or_default(),
+                self.requested.borrow().as_ref().map_or_default(|it| it.progress()),
             )),
             Request::Begin(_) | Request::Progress => None,
             Request::Groups(table) => {

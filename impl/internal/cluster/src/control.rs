@@ -67,7 +67,7 @@ pub trait LoadAdvisor {
 /// Creates the registry of a node or of a stand-alone router.
 pub fn registry(node: &Node, config: &Config) -> Registry {
     let presumed = |store| presumed_nodes(node.id(), config, &node_info(config, store));
-    let presumed = node.store().map(|it| presumed(it.id())).unwrap_or_default();
+    let presumed = node.store().map_or_default(|it| presumed(it.id()));
     let registry = Registry::new(node.clone(), presumed);
     // A founder knows whether it waits for others, and listed members begin together.
     let is_newcomer = node.id() >= NodeId::FIRST_JOINED;

@@ -49,7 +49,7 @@ impl Config {
         if !settings.contains("id") && !settings.contains("replicas") {
             return Err("join: name the peer addresses of the cluster's nodes".into());
         }
-        Ok(settings.extract()?)
+        settings.extract()
     }
 
     /// Returns the current address of a node that may have moved. Its entry in `replicas` is used

@@ -13,7 +13,6 @@ pub fn check_name(name: &str) -> Result<(), String> {
     let is_valid = (1..=64).contains(&name.len())
         && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
     is_valid
-        .then_some(())
         .ok_or_else(|| format!("the region {name:?} is not 1 to 64 letters, digits, '-' and '_'"))
 }
 

@@ -95,9 +95,7 @@ impl Server {
         }
         let message =
             "This storage node serves no clients, because client_api is false; use a router";
-        self.serves_clients
-            .then_some(())
-            .ok_or_else(|| ApiError::new(ErrorKind::AccessDenied, message))
+        self.serves_clients.ok_or_else(|| ApiError::new(ErrorKind::AccessDenied, message))
     }
 
     /// Records an HTTP request that failed its authentication.

@@ -270,7 +270,7 @@ impl Global {
     async fn send_through_node(&self, body: Bytes) -> Result<Response, ApiError> {
         let (node, mut error) =
             (&self.service.node, unavailable("no node of this cluster answers"));
-        for peer in node.peers().into_iter().chain(Some(node.id()).filter(|_| !node.is_client())) {
+        for peer in node.peers().into_iter().chain((!node.is_client()).then_some(node.id())) {
             match node.call(peer, PeerService::RegionCall.into(), body.clone()).await {
                 Ok(answer) if answer.is_empty() => {
                     error = invalid("it is not in the setting `regions` of this cluster's nodes");

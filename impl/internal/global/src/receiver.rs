@@ -43,7 +43,6 @@ impl Global {
         let open = move || {
             signature
                 .covers(&hash(&body))
-                .then_some(())
                 .ok_or_else(|| denied("the body is not the signed one"))?;
             messages::decode::<Addressed>(&body).map(|it| (signature, it))
         };

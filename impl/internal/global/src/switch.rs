@@ -86,7 +86,7 @@ impl Global {
     /// change. Routers follow within two seconds.
     pub async fn switch(&self, switch: Switch) -> Result<(), PutError> {
         let registry = &self.service.registry;
-        registry.refresh().await.then_some(()).ok_or(PutError::Unavailable)?;
+        registry.refresh().await.ok_or(PutError::Unavailable)?;
         for (key, setter) in [(CUT, Switch::Cut), (EVACUATED, Switch::Evacuate)] {
             match registry.version(key) {
                 0 if switch == setter => drop(registry.put(key, 0, Some(Vec::new())).await?),

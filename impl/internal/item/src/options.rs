@@ -196,7 +196,7 @@ impl TableOptions {
     /// The throughput settings of a global index.
     #[must_use]
     pub fn capacity_of(&self, index: &IndexName) -> Capacity {
-        self.indexes.get(index).map(|options| options.capacity).unwrap_or_default()
+        self.indexes.get(index).map_or_default(|options| options.capacity)
     }
 }
 

@@ -439,7 +439,7 @@ impl UpdateProgram {
     pub fn updated_parts(&self, item: &Item) -> Item {
         let paths: Vec<Path> = self.actions.iter().map(|action| action.path().clone()).collect();
         // The target paths always form a valid projection, because both follow the same rules.
-        Projection::new(&paths).map(|parts| parts.apply(item)).unwrap_or_default()
+        Projection::new(&paths).map_or_default(|parts| parts.apply(item))
     }
 }
 

@@ -194,7 +194,7 @@ fn authenticated(key: &[u8], message: &[u8]) -> [u8; 32] {
 /// slower `format!`.
 fn hex(bytes: &[u8]) -> [u8; 64] {
     let mut text = [0; 64];
-    for (digits, byte) in text.chunks_exact_mut(2).zip(bytes) {
+    for (digits, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
         digits[0] = b"0123456789abcdef"[usize::from(byte >> 4)];
         digits[1] = b"0123456789abcdef"[usize::from(byte & 15)];
     }

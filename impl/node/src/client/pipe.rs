@@ -98,7 +98,7 @@ impl Pipe {
     /// Moves the outcomes of the completed writes into `outcomes`, which must be empty. The pipe
     /// reuses the allocation of the vector that was passed in.
     pub fn take_ended(&self, outcomes: &mut Vec<(u64, Outcome)>) {
-        debug_assert!(outcomes.is_empty());
+        debug_assert_eq!(outcomes.first(), None);
         std::mem::swap(&mut *self.ended.outcomes.borrow_mut(), outcomes);
     }
 }

@@ -21,8 +21,7 @@ impl FlightFile {
         recovered: &Turn,
     ) -> io::Result<Self> {
         let (prefix, suffix) = (format!("node-{node}-"), format!(".{EXTENSION}"));
-        let number_in =
-            |name: &str| name.strip_prefix(&prefix)?.strip_suffix(&suffix)?.parse().ok();
+        let number_in = |name: &str| name.strip_circumfix(&prefix, &suffix)?.parse().ok();
         let mut last: u64 = 0;
         for entry in fs::read_dir(directory)? {
             last = last.max(entry?.file_name().to_str().and_then(number_in).unwrap_or(0));

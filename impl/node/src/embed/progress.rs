@@ -78,6 +78,6 @@ mod tests {
         assert_eq!(working_seconds(long_batch), [1, 2, 3, 4, 5, 6]);
         assert_eq!(working_seconds(|second| [1, 0, second.min(1)]), [1]);
         assert_eq!(working_seconds(|second| [second + 3, second, second]), [1, 2, 3, 4, 5]);
-        assert!(working_seconds(|second| [second; 3]).is_empty());
+        assert_eq!(working_seconds(|second| [second; 3]).first(), None);
     }
 }

@@ -146,7 +146,6 @@ impl Stream {
 
     /// Detaches the connection from this thread's runtime. Calling the returned closure attaches it
     /// to the runtime of the calling thread.
-    #[must_use]
     pub fn detach(self) -> Box<dyn FnOnce() -> io::Result<Self> + Send> {
         match self.0 {
             Real(stream) => {

@@ -266,7 +266,7 @@ impl<'a, D: SnapshotDriver> Trial<'a, D> {
 
     /// Checks the order of the commands in a node's state machine, and returns their number.
     fn check_state(&mut self, node: usize) -> Result<usize, Violation> {
-        let applied = self.nodes[node].driver.as_ref().map(D::applied).unwrap_or_default();
+        let applied = self.nodes[node].driver.as_ref().map_or_default(D::applied);
         self.check_order(node, &applied).map(|()| applied.len())
     }
 

@@ -76,7 +76,7 @@ impl<S: ReplicatedState> Host<S> {
     /// Takes the events recorded since the last call. The driver must store them before it carries
     /// out the actions that they describe.
     pub fn take_recorded(&mut self) -> Turn {
-        self.recorder.as_mut().map(|it| std::mem::take(&mut it.turn)).unwrap_or_default()
+        self.recorder.as_mut().map_or_default(|it| std::mem::take(&mut it.turn))
     }
 
     /// Ends the recording.

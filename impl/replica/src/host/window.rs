@@ -234,7 +234,7 @@ mod tests {
         let stream = progress(Flow::Stream, 0, 21);
         offer((first, node), stream, 1..=20, MIB);
         assert_eq!(offer((second, node), stream, [1, 2], 100), [1, 2]);
-        assert!(offer((second, node), stream, [3], MIB).is_empty());
+        assert_eq!(offer((second, node), stream, [3], MIB).first(), None);
         second.on_appended(node, LogIndex(1));
         assert_eq!(offer((second, node), stream, [3], MIB), [3]);
     }
@@ -245,7 +245,7 @@ mod tests {
         let probe = progress(Flow::Probe, 4, 5);
         assert_eq!(offer((window, node), probe, [5, 5], 100), [5, 5]);
         for _ in 0..2 {
-            assert!(offer((window, node), probe, [5], MIB).is_empty());
+            assert_eq!(offer((window, node), probe, [5], MIB).first(), None);
             assert!(window.take_heartbeat());
             window.on_appended(node, LogIndex(4));
             assert_eq!(offer((window, node), probe, [5, 6, 5], MIB), [5]);

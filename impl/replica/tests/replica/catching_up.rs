@@ -232,8 +232,8 @@ fn a_candidate_pulls_from_a_log_replica_whose_log_was_once_trimmed_to_its_end() 
     let mut cluster = Cluster::new(ReplicaSet::default().with(ReplicaId(2)));
     cluster.write_for(30);
     cluster.idle(2 * HEARTBEAT);
-    for at in 0..2 {
-        cluster.nodes[at].replica.checkpoint().unwrap();
+    for node in &mut cluster.nodes[..2] {
+        node.replica.checkpoint().unwrap();
     }
     cluster.idle(2 * HEARTBEAT);
     let status = cluster.nodes[2].replica.status();

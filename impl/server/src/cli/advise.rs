@@ -294,7 +294,7 @@ fn in_words(all: &[Advice], silent_nodes: &[u64], has_prices: bool) -> String {
     for Advice { table, observed_seconds, findings, cost } in all {
         let _ = writeln!(text, "{table} (observed for {observed_seconds:.0} s)");
         for Finding { index, message, .. } in findings {
-            let index = index.as_ref().map(|it| format!("index {it}: ")).unwrap_or_default();
+            let index = index.as_ref().map_or_default(|it| format!("index {it}: "));
             let _ = writeln!(text, "  {index}{message}");
         }
         if findings.is_empty() {
@@ -310,10 +310,8 @@ fn in_words(all: &[Advice], silent_nodes: &[u64], has_prices: bool) -> String {
                 cheaper,
                 ..
             } = cost;
-            let current = cost
-                .current
-                .map(|it| format!(" The current capacity costs {it:.2}."))
-                .unwrap_or_default();
+            let current =
+                cost.current.map_or_default(|it| format!(" The current capacity costs {it:.2}."));
             let _ = writeln!(
                 text,
                 "  cost per month in {currency}: provisioned {provisioned:.2} ({read_capacity_units} RCU, \

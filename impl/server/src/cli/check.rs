@@ -66,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
 /// Starts a check, waits for it to finish, and returns its result. The result always comes from a
 /// check that began after this call.
 fn follow(arguments: &Arguments, signer: Option<&Signer>) -> Result<Progress, Failure> {
-    let query = arguments.table.as_ref().map(|it| format!("?table={it}")).unwrap_or_default();
+    let query = arguments.table.as_ref().map_or_default(|it| format!("?table={it}"));
     let mut shown = Instant::now();
     loop {
         let mut progress = ask(arguments, signer, (Method::POST, &format!("{ROUTE}{query}")))?;

@@ -97,9 +97,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// Refuses to cancel the drain of the endpoint's own node if that node is active while other nodes
 /// are draining. In that case the operator must have meant one of the draining nodes.
 fn check_cancelled_node(arguments: &Arguments, node: u64) -> Result<(), Failure> {
-    let cluster = endpoint::cluster(&arguments.endpoint, &arguments.trust)
-        .map(|it| it.reply)
-        .unwrap_or_default();
+    let cluster =
+        endpoint::cluster(&arguments.endpoint, &arguments.trust).map_or_default(|it| it.reply);
     let nodes = || cluster.nodes().iter();
     let draining: Vec<_> =
         nodes().filter(|it| it.state == State::Draining).map(|it| it.id.to_string()).collect();
@@ -155,7 +154,7 @@ fn wait(arguments: &Arguments, node: u64) -> Result<State, Failure> {
 fn reasons(arguments: &Arguments, node: u64) -> Vec<String> {
     let health = endpoint::health(&arguments.endpoint, &arguments.trust).ok();
     let drain = health.and_then(|it| it.reply.drains.into_iter().find(|it| it.node == node));
-    drain.map(|it| it.reasons).unwrap_or_default()
+    drain.map_or_default(|it| it.reasons)
 }
 
 /// Prints a line. Errors are ignored, because the reader may have closed the pipe.

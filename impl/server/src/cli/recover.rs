@@ -311,7 +311,7 @@ fn consequences(plan: &Plan) -> Vec<String> {
         "  - the latest changes of point-in-time recovery: check `ringleader backup status` afterwards, and enable it again for \
          each table that is missing".to_owned()
     }));
-    let indexed = Some(list(&plan.indexed_tables)).filter(|_| !plan.indexed_tables.is_empty());
+    let indexed = (!plan.indexed_tables.is_empty()).then_some(list(&plan.indexed_tables));
     let stores = plan.set_aside.iter().map(|(node, name)| {
         format!("  - a store that node {node} has set aside: stop it, run `ringleader recover --config FILE --use-store {name}`, start it, and plan again")
     });

@@ -252,7 +252,7 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
         print(&format!("before the node can start: {obstacle}"));
     }
     print(&format!("node {id} is repaired: start it"));
-    let nodes = peers.control.get().map(Registry::nodes).unwrap_or_default();
+    let nodes = peers.control.get().map_or_default(Registry::nodes);
     if nodes
         .iter()
         .any(|it| it.id == id && it.state != ringleader_protocols::control::NodeState::Active)

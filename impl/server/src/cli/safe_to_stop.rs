@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let Arguments { endpoint: at, trust, .. } = arguments;
-    let query = arguments.node.map(|it| format!("?node={it}")).unwrap_or_default();
+    let query = arguments.node.map_or_default(|it| format!("?node={it}"));
     let (path, started) = (format!("/ringleader/safe-to-stop{query}"), Instant::now());
     let (code, answer) = loop {
         let answer = endpoint::survey(at, &path, trust);

@@ -29,7 +29,6 @@ pub type Command = LocalBoxFuture<Result<(), Failure>>;
 pub type Started = Box<dyn FnOnce(&Node<NodeState>)>;
 
 /// Runs `ringleader serve`. The completion of `stop` takes the place of SIGTERM.
-#[must_use]
 pub fn serve(config: PathBuf, started: Started, stop: LocalBoxFuture<&'static str>) -> Command {
     Box::pin(async move {
         let arguments = serve::Arguments::new(config);
@@ -46,13 +45,11 @@ pub fn serve(config: PathBuf, started: Started, stop: LocalBoxFuture<&'static st
 }
 
 /// Runs `ringleader init`.
-#[must_use]
 pub fn init(config: PathBuf, timeout_seconds: u64) -> Command {
     Box::pin(async move { init::init(&init::Arguments::new(config, timeout_seconds)).await })
 }
 
 /// Runs `ringleader router`.
-#[must_use]
 pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
     Box::pin(async move {
         let arguments = router::Arguments::new(config);
@@ -67,7 +64,6 @@ pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
 }
 
 /// Runs `ringleader repair`.
-#[must_use]
 pub fn repair(config: PathBuf, wait: Duration) -> Command {
     Box::pin(async move { repair::repair(&repair::load(&config, &Flags::default())?, wait).await })
 }
@@ -95,7 +91,6 @@ pub(super) fn console() -> Option<Rc<dyn Console>> {
 }
 
 /// Runs `ringleader backup`. `words` is the rest of the command line.
-#[must_use]
 pub fn backup(words: Vec<String>, console: Rc<dyn Console>) -> Command {
     Box::pin(async move {
         use clap::{Args as _, FromArgMatches as _};
@@ -106,7 +101,7 @@ pub fn backup(words: Vec<String>, console: Rc<dyn Console>) -> Command {
             .and_then(|it| backup::Arguments::from_arg_matches(&it))
             .map_err(|it| Failure::Configuration(it.to_string()))?;
         let is_good = backup::perform(&arguments).await?;
-        is_good.then_some(()).ok_or_else(|| Failure::Storage("a table has failed".to_owned()))
+        is_good.ok_or_else(|| Failure::Storage("a table has failed".to_owned()))
     })
 }
 

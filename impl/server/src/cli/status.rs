@@ -107,7 +107,7 @@ fn health(
     arguments: &Arguments,
 ) -> Answer<HealthReport> {
     let cause = answers.iter().find_map(|(_, answer)| answer.as_ref().err());
-    let cause = cause.filter(|_| arguments.check).map(|it| format!(": {it}")).unwrap_or_default();
+    let cause = cause.filter(|_| arguments.check).map_or_default(|it| format!(": {it}"));
     let mut found = Err(io::Error::other(format!("no node answers{cause}")));
     for (endpoint, _) in answers.iter().filter(|(_, answer)| answer.is_ok()) {
         match endpoint::health(endpoint, &arguments.trust) {
@@ -294,7 +294,7 @@ fn in_words(status: &StatusDocument) -> String {
     let role = optional(status.role.as_ref());
     let logs = (!log_replicas.is_empty()).then(|| format!(" (log only: {})", json!(log_replicas)));
     let members = optional(status.members.as_ref().map(|it| json!(it))) + &logs.unwrap_or_default();
-    let learner = status.learner.map(|id| format!(", learner {id}")).unwrap_or_default();
+    let learner = status.learner.map_or_default(|id| format!(", learner {id}"));
     let cluster = status.node.as_ref().and_then(|node| {
         let (cluster, level) = (optional(node.cluster.as_ref()), node.feature_level?);
         Some(format!(", cluster {cluster} at feature level {level}"))

@@ -77,7 +77,6 @@ fn program() -> &'static str {
 }
 
 /// Runs `simulate` with the arguments of this process.
-#[must_use]
 pub fn simulate() -> ExitCode {
     match Arguments::parse().run() {
         Ok(code) => ExitCode::from(code),

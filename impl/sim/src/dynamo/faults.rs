@@ -210,7 +210,7 @@ impl Run {
     fn end(&mut self, at: usize, result: Result<&Success, &Failure>) -> Result<(), String> {
         let (client, now) = (&mut self.clients[at], self.cluster.now);
         let Some((number, action, began)) = client.open.take() else { return Ok(()) };
-        let found = result.map(|answer| values(&answer.object)).unwrap_or_default();
+        let found = result.map_or_default(|answer| values(&answer.object));
         if client.table.conflicts == Conflicts::Strong && (result.is_ok() || action != Action::Get)
         {
             let key = token(client.key.slot.into());

@@ -337,7 +337,7 @@ impl<U: Subject> World<'_, U> {
 
     fn schedule_jobs(&mut self, id: u8) {
         let member = &self.members[usize::from(id)];
-        for job in member.process.as_ref().map(|it| it.new_jobs.take()).unwrap_or_default() {
+        for job in member.process.as_ref().map_or_default(|it| it.new_jobs.take()) {
             let number = self.next_number();
             self.members[usize::from(id)]
                 .process

@@ -97,7 +97,7 @@ pub(super) fn run<S: Scenario>(scenario: &S, seed: u64, plan: &[Planned]) -> Out
         version: VERSION,
         model: format!("simulate seed {seed}"),
         nodes: settings.nodes,
-        property: violation.as_ref().map(|it| it.check.clone()).unwrap_or_default(),
+        property: violation.as_ref().map_or_default(|it| it.check.clone()),
         steps: steps.into(),
     };
     Outcome { violation, scenario, faults, digest: digest.finish(), trace }

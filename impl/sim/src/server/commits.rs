@@ -40,7 +40,7 @@ pub(super) async fn watch(world: Rc<World>) {
 fn locks_of(world: &World, transaction: TransactionId) -> Vec<(GroupId, Location)> {
     from_leaders(world, |group, state| {
         let unfinished = state.tables().unfinished_transactions().remove(&transaction);
-        let items = unfinished.filter(|it| !it.is_committed).map(|it| it.items).unwrap_or_default();
+        let items = unfinished.filter(|it| !it.is_committed).map_or_default(|it| it.items);
         items.into_iter().skip(1).map(|item| (group, item)).collect()
     })
 }

@@ -185,10 +185,10 @@ fn a_leader_undoes_the_future_time_of_a_record_that_another_node_has_dated() {
 fn a_rolling_restart_neither_delays_a_step_nor_splits_the_nodes() {
     run(|mut case| async move {
         case.set_clocks(0..FOUNDERS, -8 * 60_000);
-        for machine in 0..FOUNDERS {
+        for machine in &case.machines[..FOUNDERS] {
             sleep_ms(15_000).await;
             // After a power loss, the node can learn only from its peers when the step began.
-            assert!(case.machines[machine].end(Ending::PowerLoss, 100, Sequel::Restart));
+            assert!(machine.end(Ending::PowerLoss, 100, Sequel::Restart));
         }
         sleep_ms(70_000).await;
         assert_eq!(case.are_off().await, [true; FOUNDERS]);

@@ -110,7 +110,7 @@ pub(super) async fn await_partitions(world: &Rc<World>, report: impl Fn(Pending)
     let client = &mut Connections::new(world, "monitor".to_owned());
     loop {
         let reply = get(client, world.nodes()[0].number, "/ringleader/partitions").await;
-        let body = reply.map(|it| it.body).unwrap_or_default();
+        let body = reply.map_or_default(|it| it.body);
         let is_listed =
             |group: &GroupId| list(&body["partitions"]).iter().any(|it| it["id"] == group.0);
         let holding = world.nodes().into_iter().flat_map(|machine| {
@@ -135,7 +135,7 @@ pub(super) async fn await_healthy(world: &Rc<World>, report: impl Fn(Pending)) {
         loop {
             let ready = get(client, machine, "/readyz").await.map(|it| it.status);
             let health = get(client, machine, "/ringleader/health").await;
-            let health = health.map(|it| it.body).unwrap_or_default();
+            let health = health.map_or_default(|it| it.body);
             if ready == Some(200) && health["status"] == "healthy" {
                 break;
             }

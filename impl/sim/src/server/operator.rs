@@ -174,7 +174,7 @@ pub(super) async fn repeat_lost_deletions(world: Rc<World>) {
         sleep_ms(HEALTH_INTERVAL_MS).await;
         let at = world.nodes()[0].number;
         let reply = client.http(at, ("GET", "/ringleader/health"), &[], b"").await;
-        let text = reply.map(|it| it.body.to_string()).unwrap_or_default();
+        let text = reply.map_or_default(|it| it.body.to_string());
         let rest = text.split_once("partly undone the deletion of table ");
         let Some((table, _)) = rest.and_then(|it| it.1.split_once(':')) else { continue };
         world.record.count("operator: a lost deletion is repeated");

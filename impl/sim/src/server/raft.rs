@@ -289,7 +289,7 @@ impl Raft {
         seen.kinds.insert(index, kind);
         self.record.event(machine, kind);
         self.record.log(machine, || {
-            let text = operation.as_ref().map(|it| format!(" {it:?}")).unwrap_or_default();
+            let text = operation.as_ref().map_or_default(|it| format!(" {it:?}"));
             format!("group {group}, {kind} {}{}", index.0, &text[..text.floor_char_boundary(160)])
         });
         let now_ms = self.record.now_ms();

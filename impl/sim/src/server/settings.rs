@@ -60,7 +60,7 @@ pub(super) async fn check(world: &Rc<World>, report: impl Fn(Pending)) {
     for machine in world.nodes().iter().filter(|_| !wanted.is_empty()) {
         loop {
             let reply = connections.http(machine.number, ("GET", ROUTE), &[], b"").await;
-            let found = reply.map(|mut it| it.body["settings"].take()).unwrap_or_default();
+            let found = reply.map_or_default(|mut it| it.body["settings"].take());
             if wanted.iter().all(|(name, value)| found[name] == *value) {
                 break world.record.count(EVENT);
             }

@@ -36,7 +36,7 @@ pub(super) fn diagrams(findings: &Findings) -> String {
 /// Returns the summary of a whole run.
 pub(super) fn text(findings: &Findings, arguments: &Arguments) -> String {
     let models = model_rows(findings);
-    let mut cluster = findings.outcome.as_ref().map(cluster).unwrap_or_default();
+    let mut cluster = findings.outcome.as_ref().map_or_default(cluster);
     cluster.extend(findings.scenarios.iter().cloned());
     let hint = if arguments.verbose { "" } else { " (--verbose lists each with its bounds)" };
     let (seconds, seed) = (arguments.seconds(), arguments.seed);

@@ -162,7 +162,7 @@ impl Access {
         let (mut keys_read, mut keys_written) = (Vec::new(), Vec::new());
         let mut add = |is_read: bool, key: Option<&Datum>| {
             let keys = if is_read { &mut keys_read } else { &mut keys_written };
-            keys.push(key.map(Datum::to_string).unwrap_or_default());
+            keys.push(key.map_or_default(Datum::to_string));
         };
         match record.value.as_ref().and_then(steps) {
             Some(steps) => {

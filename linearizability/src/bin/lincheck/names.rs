@@ -8,7 +8,7 @@ use lincheck::levels::session::Guarantee;
 
 /// Returns the name by which a value is given on the command line.
 pub(crate) fn name(value: impl ValueEnum + Copy) -> String {
-    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+    value.to_possible_value().map_or_default(|it| it.get_name().to_owned())
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -116,7 +116,7 @@ fn case(one: &Checked) -> TestCase {
     let level = answer.ok().and_then(|it| it.asked).map(|(_, level)| name(level));
     let mut case = TestCase::new(&one.file, status);
     case.set_classname(format!("lincheck {}", level.unwrap_or_default()));
-    case.set_time(answer.map(|it| it.report.elapsed).unwrap_or_default());
+    case.set_time(answer.map_or_default(|it| it.report.elapsed));
     case.system_out = answer.map(text::remarks).ok().filter(|it| !it.is_empty()).map(Into::into);
     case
 }

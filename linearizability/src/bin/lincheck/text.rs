@@ -37,7 +37,7 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
     if let Some(order) = answer.order.as_ref().filter(|_| answer.is_legal()) {
         text.push_str("  took effect in this order, for example:\n\n");
         for Placed { line, process, key, operation, .. } in order {
-            let key = key.as_ref().map(|key| format!("key {key}  ")).unwrap_or_default();
+            let key = key.as_ref().map_or_default(|key| format!("key {key}  "));
             let _ = writeln!(text, "    line {line:<6} process {process:<4} {key}{operation}");
         }
         text.push('\n');

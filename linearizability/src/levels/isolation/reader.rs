@@ -153,7 +153,7 @@ impl Reader {
         } else {
             return Err(Problem::Mismatch {
                 field: "value",
-                found: record.value.as_ref().map(Datum::to_string).unwrap_or_default(),
+                found: record.value.as_ref().map_or_default(Datum::to_string),
                 line: transaction.line,
                 invoked: "other operations".to_owned(),
             });

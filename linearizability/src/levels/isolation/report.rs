@@ -143,7 +143,7 @@ impl Words<'_> {
         let key = first.map(|it| history.key_words(it.key));
         let of = key.as_deref().unwrap_or_default();
         let [old, new] = [first, second]
-            .map(|it| it.map(|it| history.value_words(it.value(history))).unwrap_or_default());
+            .map(|it| it.map_or_default(|it| history.value_words(it.value(history))));
         let is_list = history.objects == Objects::Lists;
         let wrote = if is_list { "appended" } else { "wrote" };
         let read = match (is_list, first.is_some_and(|it| it.writer == NONE)) {

@@ -90,7 +90,7 @@ impl History {
                 if !answered.iter().map(request).eq(self.versioned[at].iter().map(request)) {
                     return Err(Problem::Mismatch {
                         field: "value",
-                        found: record.value.as_ref().map(Datum::to_string).unwrap_or_default(),
+                        found: record.value.as_ref().map_or_default(Datum::to_string),
                         line: self.transactions[at].line,
                         invoked: "other operations".to_owned(),
                     });

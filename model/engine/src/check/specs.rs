@@ -25,7 +25,7 @@ fn by_own_engine(spec: &Spec, options: &Options<'_>, progress: &mut dyn FnMut(Pr
     if let Some(at) = &mut options.checkpoint {
         let names = if symmetry { "" } else { "; symmetry off" };
         let forms = if distrusts_hash { "; by `Debug`" } else { "" };
-        let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
+        let depth = depth_max.map_or_default(|it| format!("; to depth {it}"));
         at.identity = format!("{}: {}; {property:?}{names}{forms}{depth}", spec.name, spec.bounds);
     }
     let mut show = |it: search::Progress| {
@@ -97,7 +97,7 @@ impl Listed for Spec {
     }
 
     fn initial_state(&self, trace: &Trace) -> Vec<String> {
-        self.rerun(trace).map(|it| it.initial).unwrap_or_default()
+        self.rerun(trace).map_or_default(|it| it.initial)
     }
 
     fn describe_bounds(&self) -> String {

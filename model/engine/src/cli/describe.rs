@@ -49,7 +49,7 @@ pub(super) fn describe_violation(
     };
     format!(
         "{heading}:\n\n{diagram}\n{panic}{}",
-        kept.map(|it| how_to_replay(catalog, it) + "\n").unwrap_or_default()
+        kept.map_or_default(|it| how_to_replay(catalog, it) + "\n")
     )
 }
 
@@ -59,7 +59,7 @@ fn describe_example(
     Shown { trace, file }: &Shown,
 ) -> String {
     let diagram = diagram::initial_state(&model.initial_state(trace)) + &diagram::text(trace);
-    let replay = file.as_ref().map(|it| how_to_replay(catalog, it) + "\n").unwrap_or_default();
+    let replay = file.as_ref().map_or_default(|it| how_to_replay(catalog, it) + "\n");
     format!("an example of {:?}:\n\n{diagram}\n{replay}", trace.property)
 }
 

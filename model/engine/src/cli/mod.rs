@@ -67,7 +67,6 @@ pub enum Command {
 
 impl Catalog {
     /// Reads the program's arguments, runs the command that they name, and returns the exit code.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         output::exit_code(match Arguments::parse().command {
             Subcommands::Shared(command) => self.execute(command),

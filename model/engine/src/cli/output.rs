@@ -45,7 +45,6 @@ pub(super) fn program() -> String {
 }
 
 /// Converts the result of a command into an exit code, and prints the error if there is one.
-#[must_use]
 pub fn exit_code(result: anyhow::Result<ExitCode>) -> ExitCode {
     result.unwrap_or_else(|error| {
         remark(&format!("{}: {error:#}\n", program()));

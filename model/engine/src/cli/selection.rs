@@ -41,7 +41,7 @@ pub(super) fn by_tier<'c>(
 ) -> Result<Vec<Chosen<'c>>> {
     let mut models = tier.models(catalog);
     models.retain(|it| protocol.is_none_or(|wanted| wanted == it.subject()));
-    let of_protocol = protocol.map(|it| format!(" of the protocol {it}")).unwrap_or_default();
+    let of_protocol = protocol.map_or_default(|it| format!(" of the protocol {it}"));
     ensure!(!models.is_empty(), "no model{of_protocol} is in the tier {}", tier.name());
     let bounds_of = |model: &dyn Listed| -> BTreeSet<&str> {
         model.parameters().iter().map(|it| it.name).collect()

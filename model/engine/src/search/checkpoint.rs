@@ -373,7 +373,7 @@ fn read_file(
     }
     let bits = u32::from_le_bytes(input.array().map_err(bad)?);
     let identity = input.list().map_err(bad)?;
-    let identity = String::from_utf8_lossy(&identity).into_owned();
+    let identity = String::from_utf8_lossy_owned(identity);
     if identity != at.identity || bits != width.bits() {
         let found = format!("{identity}, {bits} bits");
         let wanted = format!("{}, {} bits", at.identity, width.bits());

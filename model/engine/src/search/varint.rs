@@ -39,7 +39,7 @@ mod tests {
         let mut rest = &bytes[..];
         let read = std::iter::from_fn(|| take_number(&mut rest));
         assert_eq!(read.take(numbers.len()).collect::<Vec<_>>(), numbers);
-        assert!(rest.is_empty());
+        assert_eq!(rest.first(), None);
     }
 
     #[test]

@@ -29,19 +29,14 @@ pub(super) fn step(action: &dyn Debug, actors: u8) -> Option<Step> {
     match text.split([' ', '(']).next()? {
         "Deliver" => {
             let (to, rest) = id(rest)?;
-            let what = rest.strip_prefix(", msg: ")?.strip_suffix(" }")?.to_owned();
+            let what = rest.strip_circumfix(", msg: ", " }")?.to_owned();
             Some(Step { node: to, from: Some(node), what, notes: Vec::new() })
         }
         "Drop" => {
             let (to, rest) = id(rest)?;
-            local(
-                to,
-                format!("lost: {} from {node}", rest.strip_prefix(", msg: ")?.strip_suffix(" })")?),
-            )
+            local(to, format!("lost: {} from {node}", rest.strip_circumfix(", msg: ", " })")?))
         }
-        "Timeout" => {
-            local(node, format!("timeout: {}", rest.strip_prefix(", ")?.strip_suffix(')')?))
-        }
+        "Timeout" => local(node, format!("timeout: {}", rest.strip_circumfix(", ", ')')?)),
         "Crash" => local(node, "crashes".to_owned()),
         "Recover" => local(node, "recovers".to_owned()),
         "SelectRandom" => {

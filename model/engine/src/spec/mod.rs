@@ -194,7 +194,7 @@ impl Spec {
         match ending {
             Ending::Violated { property, .. } if self.expected == Some(property) => {}
             Ending::Violated { property, trace } => {
-                let initial = self.rerun(&trace).map(|it| it.initial).unwrap_or_default();
+                let initial = self.rerun(&trace).map_or_default(|it| it.initial);
                 panic!(
                     "{name}: {property} is violated\n{}",
                     diagram::counterexample(&trace, &initial)

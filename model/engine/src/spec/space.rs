@@ -426,7 +426,7 @@ impl Space for Values<'_> {
     }
 
     fn save(&self) -> Vec<u8> {
-        let journal = self.spec.journal.as_ref().map(|it| it.write()).unwrap_or_default();
+        let journal = self.spec.journal.as_ref().map_or_default(|it| it.write());
         self.findings().save(&journal)
     }
 

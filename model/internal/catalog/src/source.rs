@@ -73,7 +73,7 @@ impl SourceFile {
                 continue;
             }
             if before == 0 && !code.is_empty() && !code.starts_with([' ', '{']) && code != "where" {
-                owner = implemented_type(&code).map(|it| format!("{it}::")).unwrap_or_default();
+                owner = implemented_type(&code).map_or_default(|it| format!("{it}::"));
             }
             if function_depth.is_none()
                 && let Some(name) = function_name(&code)

@@ -102,8 +102,7 @@ impl Model for Changing {
             }
             Action::Cancel(slot) => state.table.reinstate(slot.into(), voters).ok()?,
             Action::Recover(slot) => {
-                let alone =
-                    Some(ReplicaSet::default().with(slot)).filter(|_| voters.contains(slot))?;
+                let alone = voters.contains(slot).then_some(ReplicaSet::default().with(slot))?;
                 state.table.apply(index, Edit::KeepOnly(slot.into()), alone).ok()?;
                 (state.voters, state.begun, state.removed) =
                     (alone, None, ReplicaSet::first(MEMBERS).without(slot));

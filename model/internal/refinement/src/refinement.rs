@@ -43,7 +43,7 @@ pub(crate) struct Bounds {
 
 impl Part {
     pub(crate) fn name(self) -> String {
-        self.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+        self.to_possible_value().map_or_default(|it| it.get_name().to_owned())
     }
 
     pub(crate) fn check(self, Bounds { states, walks, seed }: Bounds, threads: usize) -> Row {

@@ -60,7 +60,7 @@ pub(crate) fn describe_start<P: Protocol>(world: &World<P>) -> Vec<String> {
         return Vec::new();
     };
     let node = |node: &Node<P>| {
-        let halt = node.violation.map(|it| format!("; halts: {it}")).unwrap_or_default();
+        let halt = node.violation.map_or_default(|it| format!("; halts: {it}"));
         format!("node {}: {}{halt}", node.id.0, protocol.describe_node(node))
     };
     let message = |Envelope { from, to, message }: Envelope<'_, P>| {

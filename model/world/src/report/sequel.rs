@@ -32,7 +32,7 @@ pub(super) fn ignoring<P: Protocol>(
     } else {
         protocol.why_ignored(node, from, message)
     };
-    Some(why.map(|it| format!(": {it}")).unwrap_or_default())
+    Some(why.map_or_default(|it| format!(": {it}")))
 }
 
 /// Describes one way on from a state, as notes of a trace. Each node in turn times out and gets a request, and all

@@ -234,7 +234,7 @@ impl<P: Bounded> WorldSpec<P> {
             // Record what is explored and for which property, so that a checkpoint of a different
             // search is rejected.
             let names = if options.symmetry { "" } else { "; symmetry off" };
-            let depth = depth_max.map(|it| format!("; to depth {it}")).unwrap_or_default();
+            let depth = depth_max.map_or_default(|it| format!("; to depth {it}"));
             let reductions: String = make().reductions().flat_map(|it| ["; ", it.name()]).collect();
             at.identity = format!(
                 "{}: {}; {property:?}{names}{depth}{reductions}",

@@ -16,7 +16,7 @@ const STATUS_ROWS_MAX: usize = 70;
 fn complaints_about_status(page: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
-    for row in page.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|')) {
+    for row in page.lines().filter_map(|line| line.strip_circumfix('|', '|')) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         let [name, status, limits, tests] = cells[..] else {
             found.push(format!("{}: a row has four cells", cells[0]));

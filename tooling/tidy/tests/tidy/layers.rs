@@ -116,7 +116,7 @@ struct Module<'a> {
 
 fn modules<'a>(folder: &str, files: &'a [File]) -> impl Iterator<Item = Module<'a>> {
     files.iter().filter_map(move |file| {
-        let path = file.path.strip_prefix(folder)?.strip_suffix(".rs")?;
+        let path = file.path.strip_circumfix(folder, ".rs")?;
         let path: Vec<_> = path.trim_end_matches("/mod").split('/').collect();
         let code = file.text.split("#[cfg(test)]\nmod tests {").next()?.lines();
         let code = code.filter(|line| !line.trim_start().starts_with("//"));

@@ -35,7 +35,7 @@ fn variable(text: &str) -> Result<Part, String> {
     let (name, default) = match text.split_once(',') {
         None => (text, None),
         Some((name, quoted)) => {
-            let default = quoted.trim().strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
+            let default = quoted.trim().strip_circumfix('\'', '\'');
             (name, Some(default.ok_or_else(unsupported)?.to_owned()))
         }
     };

@@ -262,7 +262,7 @@ pub(super) fn split_key<'e>(
     clause: Option<&'e Expression>,
     layout: KeyLayout<'_>,
 ) -> Result<Option<(Item, Vec<&'e Expression>)>, ApiError> {
-    let (mut key, mut rest) = (Item::new(), clause.map(conjuncts).unwrap_or_default());
+    let (mut key, mut rest) = (Item::new(), clause.map_or_default(conjuncts));
     for attribute in layout.attributes() {
         let fixes =
             |(at, part): (usize, &&'e Expression)| Some((at, equality(part, &attribute.name)?));

@@ -213,7 +213,7 @@ impl ShardIterator {
     /// Encodes the iterator's fields and their checksum in base64.
     fn encoded_fields(&self) -> String {
         let Self { stream: StreamName { table, label }, table_id, issued_unix_ms, .. } = self;
-        let position = self.position.map(|it| it.to_string()).unwrap_or_default();
+        let position = self.position.map_or_default(|it| it.to_string());
         let (id, shard) = (table_id.0, shard_text(self.shard));
         let fields = format!("1|{table}|{label}|{id}|{shard}|{position}|{issued_unix_ms}");
         let checksum = crc32fast::hash(fields.as_bytes()).to_be_bytes();

@@ -19,8 +19,7 @@ fn expanded(body: &str) -> String {
 fn tells(message: &str, rule: &str) -> bool {
     let all: Vec<&str> = message
         .split_once(" detected: ")
-        .map(|(_, violations)| violations.split("; ").collect())
-        .unwrap_or_default();
+        .map_or_default(|(_, violations)| violations.split("; ").collect());
     all.iter().any(|violation| {
         let Some((at, rule)) = rule.split_once('=') else {
             // A rule for elements, keys or values appears in the message as one item of a list.
@@ -64,7 +63,7 @@ fn every_constraint_of_the_model_is_enforced() {
         let [operation, body, rule] = parts[..] else { panic!("{line} has not three parts") };
         let answer = parse(operation, expanded(body));
         if rule == "-" {
-            let message = answer.err().map(|error| error.message().to_owned()).unwrap_or_default();
+            let message = answer.err().map_or_default(|error| error.message().to_owned());
             assert!(!message.contains(" detected: "), "{operation} {body}: {message}");
             kept += 1;
             continue;

@@ -55,7 +55,7 @@ fn is_off() -> bool {
 
 async fn watch(node: Node<NodeState>) {
     let (mut due, mut was_off, mut has_warned) = (Instant::now(), false, false);
-    for turn in 0.. {
+    for turn in 0..=usize::MAX {
         let is_confirmed = keeper().is_confirmed(since_boot_ms());
         let is_urgent = !is_checked() || !is_confirmed || is_off() || pending_step().is_some();
         if is_urgent || Instant::now() >= due {

@@ -368,7 +368,7 @@ fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
 /// Returns the updated meter of a range. The rates are recomputed once `RATE_WINDOW` has passed.
 fn measure(meter: Option<Meter>, state: &NodeState, holding: &RangeReport) -> Meter {
     let source = control::source_of(&holding.extent);
-    let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();
+    let counts = source.map_or_default(|it| state.tables().requests(&it));
     let (now, rates) = (Instant::now(), (0, 0));
     let Some(meter) = meter else { return Meter { since: now, counts, rates } };
     let window = now - meter.since;

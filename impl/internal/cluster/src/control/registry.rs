@@ -124,13 +124,7 @@ impl Registry {
     /// Returns the nodes with a storage replica of a home group or of the control group, if they
     /// are known.
     pub fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
-        self.0
-            .overview
-            .borrow()
-            .groups
-            .get(&group)
-            .map(GroupRecord::storage_nodes)
-            .unwrap_or_default()
+        self.0.overview.borrow().groups.get(&group).map_or_default(GroupRecord::storage_nodes)
     }
 
     /// Subscribes to the revision of the cache. The revision is 0 until the control plane has

@@ -331,7 +331,7 @@ fn describe(host: &Host<NodeState>, group: GroupId) -> Option<Replica> {
         raft: host.survivor(group)?,
         is_settled_leader: raft.is_leader() && is_current && tables.is_some(),
         last_child: tables.and_then(Tables::last_child),
-        parts: tables.map(Tables::parts).unwrap_or_default(),
+        parts: tables.map_or_default(Tables::parts),
         creations: Creations::default(),
     })
 }

@@ -51,7 +51,7 @@ impl Retries {
         let delay = router.with_maps(|maps| self.0.redirected(maps, || self.1.read()));
         let message = "no partition that owns the key was found";
         let failure = || ApiError::new(ErrorKind::ServiceUnavailable, message);
-        pause(delay).await.then_some(()).ok_or_else(failure)
+        pause(delay).await.ok_or_else(failure)
     }
 }
 

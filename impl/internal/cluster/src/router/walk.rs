@@ -191,7 +191,7 @@ impl Router {
             let indexes = &schema.description.definition.global_indexes;
             !info.is_deleted && index.is_none_or(|name| indexes.iter().any(|it| it.name == *name))
         });
-        Ok(live.map(|(_, info)| info.placement.children).unwrap_or_default())
+        Ok(live.map_or_default(|(_, info)| info.placement.children))
     }
 
     async fn read_child(&self, child: &Child, read: &Read) -> Result<Found, ApiError> {

@@ -149,7 +149,7 @@ impl ClusterSettings {
                 "this is a router; send the change to a node".to_owned(),
             ));
         }
-        self.registry.refresh().await.then_some(()).ok_or(PutError::Unavailable)?;
+        self.registry.refresh().await.ok_or(PutError::Unavailable)?;
         let (version, recorded) = self.recorded();
         if recorded.generation < self.agreed.borrow().generation.max(1) {
             return Err(ChangeError::Unrecorded);

@@ -24,7 +24,7 @@ pub(super) type Held = BTreeMap<NodeId, Vec<String>>;
 /// file.
 pub(super) fn ids(config: &Config) -> Vec<String> {
     let keys = MasterKeys::read(config.encryption_key_file.as_deref()).ok().flatten();
-    keys.as_ref().map(MasterKeys::ids).unwrap_or_default()
+    keys.as_ref().map_or_default(MasterKeys::ids)
 }
 
 /// Returns the list of key ids of each node that has a key.

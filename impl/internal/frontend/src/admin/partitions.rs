@@ -54,7 +54,7 @@ async fn cluster(registry: &Registry) -> Option<Cluster> {
     let Response::Nodes(nodes) = registry.ask(&Request::Nodes, ASK_TIMEOUT).await? else {
         return None;
     };
-    let control = registry.group(GroupId::CONTROL).map(|it| it.roster.members).unwrap_or_default();
+    let control = registry.group(GroupId::CONTROL).map_or_default(|it| it.roster.members);
     Some(Cluster {
         node: registry.node().id().0,
         control: control.iter().map(|it| it.node.0).collect(),

@@ -141,6 +141,7 @@ async fn send_schema(router: &Router, change: &SchemaChange, mut waiting: Vec<Ch
 /// The leader of a table partition.
 struct Partition<'r>(&'r Router, GroupId);
 
+#[expect(clippy::unused_async_trait_impl, reason = "the work must wait for the first poll")]
 impl Leader<Router> for Partition<'_> {
     async fn propose(&self, operation: changes::Operation) -> Result<(), Error> {
         self.0.write(self.1, Operation::Changes(operation)).await.map(drop)

@@ -129,6 +129,7 @@ impl Router {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "the work must wait for the first poll")]
 impl Routing for Router {
     type Error = Error;
     type Retries = u8;

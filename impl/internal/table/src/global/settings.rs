@@ -45,7 +45,7 @@ fn values(Table { description, options }: &Table) -> BTreeMap<String, Setting> {
 
 /// Records in `replication` the settings that differ between `old` and `new`.
 pub(super) fn share(replication: &mut Replication, old: Option<&Table>, new: &Table, now: u64) {
-    let (before, mut after) = (old.map(values).unwrap_or_default(), values(new));
+    let (before, mut after) = (old.map_or_default(values), values(new));
     for (name, value) in &before {
         if let Setting::Index(index, _) = value {
             after.entry(name.clone()).or_insert_with(|| Setting::Index(index.clone(), None));

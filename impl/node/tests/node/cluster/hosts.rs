@@ -108,7 +108,7 @@ impl Hosts {
         let store = Store::open_on(tree, StoreOptions::new(1 << 20, id + 1)).unwrap();
         let options = Options {
             group: self.group.config(slot.unwrap_or(ReplicaId(0))),
-            peers: slot.map(|_| self.group.addresses.clone()).unwrap_or_default(),
+            peers: slot.map_or_default(|_| self.group.addresses.clone()),
             tls: None,
             tuning: self.group.tuning,
             incarnation: RandomState::new().hash_one(id),

@@ -104,7 +104,7 @@ impl Output {
     }
 
     pub(super) fn job(&self, table: &str, job: &Job) {
-        let error = job.error.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
+        let error = job.error.as_ref().map_or_default(|it| format!("; {it}"));
         self.progress(&format!("{table}: {}%, {} items{error}", job.percent, shown(job.items)));
     }
 }

@@ -123,7 +123,7 @@ async fn audit(
     let locked = included.iter().filter(|it| it.lacks_key).count();
     let summary = |it: Counts| {
         let copied = (earlier + it.copied).min(it.files);
-        let copied = target.map(|_| format!(", {copied} of them copied")).unwrap_or_default();
+        let copied = target.map_or_default(|_| format!(", {copied} of them copied"));
         format!("{} files verified ({} bytes){copied}", it.files, it.bytes)
     };
     let progress = |it| output.progress(&format!("{} of {total}: {}", number.get(), summary(it)));

@@ -86,8 +86,7 @@ impl Client {
         while !attempt(self).await {
             let health =
                 self.connections.http(machine, ("GET", "/ringleader/health"), &[], b"").await;
-            let (health, now_ms) =
-                (health.map(|it| it.body).unwrap_or_default(), world.record.now_ms());
+            let (health, now_ms) = (health.map_or_default(|it| it.body), world.record.now_ms());
             healthy_since_ms =
                 healthy_since_ms.or(Some(now_ms)).filter(|_| health["status"] == "healthy");
             let check = if healthy_since_ms.is_some_and(|it| now_ms > it + HEALTHY_MS_MAX) {

@@ -86,7 +86,7 @@ impl Stage {
     #[inline]
     pub fn take_turns(&mut self) -> Vec<Turn<char>> {
         let turns = self.world.as_mut().and_then(|world| world.turns.as_mut());
-        turns.map(core::mem::take).unwrap_or_default()
+        turns.map_or_default(core::mem::take)
     }
 
     /// Returns whether the command can run, that is, whether the message, write, timer or snapshot
@@ -197,7 +197,7 @@ impl Stage {
             "status" => return status(world, id),
             other => world.fire(id, timer_of(other).expect("a known command")),
         }
-        let events: Vec<_> = world.events.drain(..).collect();
+        let events: Vec<_> = core::mem::take(&mut world.events);
         events.into_iter().map(|(id, event)| self.describe(id, event)).collect()
     }
 

@@ -161,7 +161,7 @@ fn who_is_contradicted_stops() {
     assert!(halts && follower.is_halted(), "{:?}", effects.as_slice());
     effects.drain().for_each(drop);
     follower.step(Tick(0), Input::Timer(Timer::Election), &mut effects);
-    assert!(effects.as_slice().is_empty());
+    assert_eq!(effects.as_slice().first(), None);
 }
 
 /// The other two replicas have restarted from old copies of their disks, and have elected a second

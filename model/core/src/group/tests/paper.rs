@@ -325,7 +325,7 @@ fn at_most_one_vote_per_term() {
         assert_eq!(sent(&to_first), [(first, vote.clone())]);
         let to_second = one.hears(second, request_vote(1, end(0, 0)));
         assert_eq!(sent(&to_second) == [(second, vote)], granted, "{first}, then {second}");
-        assert!(written(&to_second).is_empty());
+        assert_eq!(written(&to_second).first(), None);
     }
     let mut one = One::campaigns(&config(), 1, &[]);
     assert!(sent(&one.hears(1, request_vote(1, end(9, 1)))).is_empty(), "it has its own vote");
@@ -405,7 +405,7 @@ fn only_a_leader_takes_commands() {
     let happened = one.writes('x');
     let answer = Answer::NotLeader { leader: Some(ReplicaId(2)) };
     assert_eq!(happened, [Effect::Answer { id: RequestId(0), answer, after: IoNumber::NONE }]);
-    assert!(one.terms().is_empty());
+    assert_eq!(one.terms().first(), None);
 }
 
 /// Commands that arrive in one batch share one I/O and one append to each peer. Each command still
@@ -430,7 +430,7 @@ fn commands_that_come_together_share_io_and_appends() {
     }
     // An empty batch has no effect, and a follower refuses each command of a batch separately.
     let nothing = Request::WriteAll(Vec::new());
-    assert!(one.step(Input::Request { id: RequestId(9), request: nothing }).is_empty());
+    assert_eq!(one.step(Input::Request { id: RequestId(9), request: nothing }).first(), None);
     let refused =
         One::follows(1, &[]).step(Input::Request { id: RequestId(7), request: together() });
     let answer = Answer::NotLeader { leader: None };
@@ -577,7 +577,7 @@ fn a_leader_probes_backwards() {
     assert_eq!(sent(&happened), [(1, append(4, end(3, 3), &[3], 0))]);
     assert_eq!(next(&one), (4, Flow::Probe));
     // A repetition of the first rejection is outdated.
-    assert!(sent(&one.hears(1, rejected(4, 4, 3))).is_empty());
+    assert_eq!(sent(&one.hears(1, rejected(4, 4, 3))).first(), None);
     one.hears(1, rejected(4, 3, 1));
     assert_eq!(next(&one), (2, Flow::Probe));
     one.hears(1, appended(4, 4));

@@ -209,7 +209,7 @@ impl Run {
     /// Checks everything that the last step may have broken.
     fn observe(&mut self) {
         self.observe_commits();
-        let events: Vec<_> = self.world.events.drain(..).collect();
+        let events: Vec<_> = core::mem::take(&mut self.world.events);
         for (_, event) in events {
             self.observe_event(&event);
         }

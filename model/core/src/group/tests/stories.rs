@@ -22,7 +22,7 @@ fn tell(name: &str) {
         if command.is_some() || line.starts_with('#') || line.is_empty() {
             lines.push(line.to_string());
         }
-        let happened = command.map(|command| stage.command(command)).unwrap_or_default();
+        let happened = command.map_or_default(|command| stage.command(command));
         lines.extend(happened.iter().map(|it| format!("  {it}")));
     }
     let told = lines.join("\n") + "\n";

@@ -68,7 +68,6 @@ enum Subcommands {
 }
 
 /// Runs the program `model`.
-#[must_use]
 pub fn model() -> ExitCode {
     let matches = command_line().get_matches();
     let command =

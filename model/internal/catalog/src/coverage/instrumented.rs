@@ -206,5 +206,5 @@ pub(super) fn printed(command: &mut Command) -> Result<String> {
         "{name} failed: {}",
         String::from_utf8_lossy(&output.stderr).trim_end()
     );
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }

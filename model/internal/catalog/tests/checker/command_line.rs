@@ -286,7 +286,7 @@ fn an_installed_program_needs_no_cargo_and_says_what_needs_the_source() {
         let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
         let output = command.args(arguments).env_clear().current_dir(&directory).output();
         let output = output.expect("the binary was built");
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let text = String::from_utf8_lossy_owned([output.stdout, output.stderr].concat());
         assert!(!text.contains("cargo "), "{text}");
         text
     };

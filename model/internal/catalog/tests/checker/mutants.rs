@@ -78,8 +78,8 @@ fn smaller_models_hold_have_the_property_and_come_by_size() {
         written("lease"),
         ["lease-members", "production-lossy", "production-leave", "lease-of-one"]
     );
-    assert!(written("lease-members").is_empty());
-    assert!(models::smaller("nosuch", "LEASE-1").is_empty());
+    assert_eq!(written("lease-members").first(), None);
+    assert_eq!(models::smaller("nosuch", "LEASE-1").first(), None);
 }
 
 /// Returns whether this file, or any file under this directory, contains the text.

@@ -151,7 +151,7 @@ fn what_is_told_can_be_replayed() {
         let told = Trace::from_json(&told.to_json()).unwrap();
         let replayed = replay(&entry.world_with_names(), &told).unwrap();
         assert_eq!(replayed.trace, told, "seed {seed}");
-        assert!(replayed.violated.is_empty());
+        assert_eq!(replayed.violated.first(), None);
     }
 }
 

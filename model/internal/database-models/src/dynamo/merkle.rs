@@ -77,7 +77,7 @@ impl State {
         let [own, other] = self.nodes.each_ref().map(|node| &node.1.records);
         other.iter().filter(|(place, _)| place.0 == Area::Replicas).all(|(place, record)| {
             let held = own.get(place).map(|it| &it.object);
-            held == Some(&record.object).filter(|_| place.1.slot != FOREIGN_SLOT)
+            held == (place.1.slot != FOREIGN_SLOT).then_some(&record.object)
         })
     }
 }

@@ -96,7 +96,7 @@ impl World {
     }
 
     pub(super) fn row(&self, region: usize, key: u8) -> Row {
-        self.owner(region, key).map(|it| self.group(it).row(key)).unwrap_or_default()
+        self.owner(region, key).map_or_default(|it| self.group(it).row(key))
     }
 
     pub(super) fn view(&self, region: usize) -> Option<&Arc<View>> {

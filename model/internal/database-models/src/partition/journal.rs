@@ -81,7 +81,7 @@ impl Journal {
     pub(super) const KEPT: Self = Self(Some(Vec::new()));
 
     pub(super) fn take(&mut self) -> Vec<(Holder, Fact)> {
-        self.0.as_mut().map(std::mem::take).unwrap_or_default()
+        self.0.as_mut().map_or_default(std::mem::take)
     }
 }
 

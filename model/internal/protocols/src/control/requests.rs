@@ -109,7 +109,7 @@ impl Planner {
         let with_room = with_room.count();
         let mut groups = self.node_table.get(node).into_iter().flat_map(|it| &it.groups);
         let cramped = groups.find(|&&id| {
-            let shape = self.state.groups.get(&id).map(|it| it.shape).unwrap_or_default();
+            let shape = self.state.groups.get(&id).map_or_default(|it| it.shape);
             let shape = self.wanted_shape(id, shape);
             id != GroupId::CONTROL
                 && (shape.storage > with_room || shape.storage + shape.logs > all)

@@ -134,10 +134,7 @@ impl Peer {
 
     /// The owners of a key. A table that was deleted has none.
     pub(super) fn owners(&self, key: &Key) -> alloc::vec::Vec<NodeId> {
-        self.layout
-            .table(key.table)
-            .map(|it| self.layout.owners(key.slot, it.n))
-            .unwrap_or_default()
+        self.layout.table(key.table).map_or_default(|it| self.layout.owners(key.slot, it.n))
     }
 
     /// Joins objects into this node's replicas.

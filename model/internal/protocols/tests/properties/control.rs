@@ -63,7 +63,7 @@ proptest! {
                     let version = planner.state().values.get(&key).map_or(0, |it| it.version);
                     let is_pending = version > planner.state().counters.revision;
                     let put = planner.put(key, version + u64::from(!is_right), Some(Vec::new()));
-                    let wanted = Some(planner.pending_revision()).filter(|_| is_right && !is_pending);
+                    let wanted = (is_right && !is_pending).then_some(planner.pending_revision());
                     prop_assert_eq!(put, wanted.ok_or(Refusal::Conflict));
                 }
                 Step::Commit | Step::Depose => {

@@ -49,7 +49,7 @@ pub(crate) fn check(story: &str) -> Finding {
             resume_unwind(panic);
         }
     }
-    let mut coverage = abstraction.map(|it| it.0.coverage()).unwrap_or_default();
+    let mut coverage = abstraction.map_or_default(|it| it.0.coverage());
     coverage.extend(is_outdated.then_some(OUTDATED));
     Finding::holds(steps, coverage)
 }

@@ -30,6 +30,7 @@ struct OneItem {
     is_behind: bool,
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "the work must wait for the first poll")]
 impl Backend for OneItem {
     async fn table(&self, _: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
         let (mut definition, id) = (table(), TableId(1));

@@ -58,7 +58,7 @@ impl<E: Engine> Tables<E> {
         {
             let (fingerprint, at): Remembered =
                 record::decode(&copy).ok_or(TableError::Damaged { what: "token", key })?;
-            known = Some(fingerprint).filter(|_| now.keeps(at));
+            known = now.keeps(at).then_some(fingerprint);
         }
         match known {
             Some(known) if known != fingerprint => Err(Refusal::TokenReused.into()),

@@ -84,8 +84,7 @@ pub(super) fn failure(
         let problem = caught(|| calm.run(wiped.is_none()))
             .unwrap_or_else(|panic| Err(panic.notes().join("; ")))
             .err()?;
-        let without =
-            away.map(|id| format!(", but replica {} is cut off", id.0)).unwrap_or_default();
+        let without = away.map_or_default(|id| format!(", but replica {} is cut off", id.0));
         let mut lines = calm.story.unwrap_or_default();
         if lines.len() > LINES_MAX {
             lines.splice(LINES_MAX.., ["and so on".to_owned()]);

@@ -35,7 +35,7 @@ pub(super) fn watch((before, after): (&Replica, &Replica), out: &mut Outbox<Grou
             return out
                 .violate("LEARNER-3: a permanent learner stays until its host says otherwise");
         };
-        let needed = before.progress(learner).map(|it| it.matched).unwrap_or_default();
+        let needed = before.progress(learner).map_or_default(|it| it.matched);
         let was_served = needed.0 > 0 && needed >= before.log().start().index;
         if was_served
             && !out.events.contains(&Event::GaveUp(learner))

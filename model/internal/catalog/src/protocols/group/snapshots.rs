@@ -283,7 +283,7 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
     match ask {
         Ask::Stage { mark, part, content, last } => {
             let known = storage.staging.take().filter(|(of, ..)| part > 0 && *of == mark);
-            let mut commands = known.map(|(_, commands, _)| commands).unwrap_or_default();
+            let mut commands = known.map_or_default(|(_, commands, _)| commands);
             commands.extend(content);
             storage.staging = Some((mark, commands, last));
         }

@@ -34,7 +34,7 @@ fn describe_layout(layout: &Layout) -> String {
     };
     let [lost, leaving] =
         [&layout.lost, &layout.leaving].map(|it| it.iter().map(|it| it.0).collect::<Vec<_>>());
-    let next = layout.next.as_ref().map(|it| format!(", next {:?}", order(it))).unwrap_or_default();
+    let next = layout.next.as_ref().map_or_default(|it| format!(", next {:?}", order(it)));
     let (epoch, ring) = (layout.epoch, order(&layout.ring));
     format!("epoch {epoch}: ring {ring:?}{next}, lost {lost:?}, leaving {leaving:?}")
 }
@@ -98,7 +98,7 @@ impl Scenario {
                 let value =
                     if call.kind == Kind::Put { format!(" v{number}") } else { String::new() };
                 let context = if call.with_context { " with its context" } else { "" };
-                let quorums = call.quorums.map(|it| format!(", {it:?}")).unwrap_or_default();
+                let quorums = call.quorums.map_or_default(|it| format!(", {it:?}"));
                 format!("client {}: {:?}{value}{context}{quorums}", call.client, call.kind)
             }
             Step::Deliver { packet, again } => {

@@ -105,7 +105,7 @@ fn beginning(histories: &[History]) -> Result<(LogEnd, ReplicaSet)> {
         .flat_map(|it| it.batches.iter().map(|batch| (it.peer_id.slot, batch.reached)));
     let mut founders = states
         .filter_map(|(id, state)| state.filter(|it| it.end == origin && it.voters.contains(id)));
-    Ok((origin, founders.next().map(|it| it.voters).unwrap_or_default()))
+    Ok((origin, founders.next().map_or_default(|it| it.voters)))
 }
 
 fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
@@ -257,7 +257,7 @@ impl Group {
         let memory = Memory {
             term: disk.term,
             is_leader: false,
-            voters: disk.log.members().map(|it| it.1.voters).unwrap_or_default(),
+            voters: disk.log.members().map_or_default(|it| it.1.voters),
             end: disk.log.end(),
             commit: disk.log.released(),
             applied: LogIndex::ZERO,
