@@ -52,8 +52,9 @@ fn main() -> anyhow::Result<()> {
 
 #[test]
 fn my_database_survives_the_death_of_all_its_nodes() {
-    let lonely = std::env::current_exe().expect("a test is a program");
-    let lonely = lonely.with_file_name("lonely");
+    let this = std::env::current_exe().expect("a test is a program");
+    let lonely = this.ancestors().map(|it| it.join("examples/lonely")).find(|it| it.exists());
+    let lonely = lonely.expect("cargo has built the example `lonely`");
     let directory = tempfile::tempdir().expect("there is room");
     let (verdict, table) = verdict_on(lonely, directory.path()).expect("it runs");
     // It does not: these nodes never replicate.

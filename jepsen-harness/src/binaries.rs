@@ -59,9 +59,9 @@ pub(crate) fn build_in_checkout(programs: &[Program]) -> Option<Command> {
 
 /// Returns the name of the cargo profile that a program, a test or an example was built in.
 fn profile_of(program: &Path) -> &OsStr {
-    let mut directories = program.ancestors().skip(1).filter_map(Path::file_name);
-    let directory = directories.find(|name| *name != "deps" && *name != "examples");
-    directory.filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"))
+    // Cargo keeps this file in the directory of each profile. The layout below that directory is cargo's own affair.
+    let directory = program.ancestors().find(|it| it.join(".cargo-lock").exists());
+    directory.and_then(Path::file_name).filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"))
 }
 
 /// Returns whether cargo started this program from Ringleader's workspace.
@@ -181,13 +181,17 @@ not a message at all
 
     #[test]
     fn a_program_builds_the_others_in_its_own_profile() {
-        for (program, profile) in [
-            ("/t/debug/verify", "dev"),
-            ("/t/debug/deps/harness-12ab", "dev"),
-            ("/t/release/examples/cart", "release"),
-            ("/t/aarch64-unknown-linux-gnu/dist/jepsen", "dist"),
+        let target = tempfile::tempdir().unwrap();
+        for (directory, program, profile) in [
+            ("debug", "verify", "dev"),
+            ("release", "build/jepsen-harness/12ab/out/harness-12ab", "release"),
+            ("release", "examples/cart", "release"),
+            ("aarch64-unknown-linux-gnu/dist", "jepsen", "dist"),
         ] {
-            assert_eq!(profile_of(Path::new(program)), profile);
+            let directory = target.path().join(directory);
+            std::fs::create_dir_all(&directory).unwrap();
+            std::fs::write(directory.join(".cargo-lock"), "").unwrap();
+            assert_eq!(profile_of(&directory.join(program)), profile);
         }
     }
 }

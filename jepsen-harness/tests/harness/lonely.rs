@@ -16,10 +16,8 @@ use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
 
 /// Returns the path of the example that cargo built with this test: `target/debug/examples/lonely`.
-fn lonely() -> PathBuf {
-    let this = std::env::current_exe().unwrap();
-    let profile = this.parent().unwrap().parent().unwrap();
-    profile.join("examples").join("lonely")
+pub(crate) fn lonely() -> PathBuf {
+    PathBuf::from(env!("CARGO_BIN_EXE_verify")).with_file_name("examples/lonely")
 }
 
 fn plan(directory: PathBuf, faults: &str, seconds: u64) -> Plan {

@@ -63,9 +63,7 @@ fn stage() -> TempDir {
     // Use hard links rather than copies, because a program that is still open for writing cannot be
     // executed.
     fs::hard_link(env!("CARGO_BIN_EXE_verify"), at("verify")).unwrap();
-    let this = std::env::current_exe().unwrap();
-    let profile = this.parent().and_then(Path::parent).unwrap();
-    fs::hard_link(profile.join("examples").join("lonely"), at("ringleader")).unwrap();
+    fs::hard_link(crate::lonely::lonely(), at("ringleader")).unwrap();
     fs::write(at("model"), MODEL).unwrap();
     fs::set_permissions(at("model"), fs::Permissions::from_mode(0o755)).unwrap();
     let mutants = at("checkout/model/mutants");

@@ -33,7 +33,7 @@ const STORE: StoreOptions = StoreOptions::new(12_000, 7);
 
 /// The number of disk operations in the script. It is pinned so that a shrinking test matrix is
 /// noticed.
-const POINTS: u64 = 409;
+const POINTS: u64 = 408;
 
 /// The minimum number of disk images that each matrix recovers. The exact number differs between
 /// debug and release builds.

@@ -14,7 +14,7 @@ const SIGNATURE: &str = "6133c767101ae890b76e03741d34c3b92a10ad96bcdda779124e6a3
 
 fn headers(all: &[(&str, &str)]) -> HeaderMap {
     let pair = |(name, value): &(&str, &str)| {
-        (HeaderName::try_from(*name).unwrap(), HeaderValue::try_from(*value).unwrap())
+        (HeaderName::try_from(*name).unwrap(), HeaderValue::try_from(value.as_bytes()).unwrap())
     };
     all.iter().map(pair).collect()
 }

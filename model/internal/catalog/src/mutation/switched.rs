@@ -350,6 +350,6 @@ fn each(terms: &[u32]) -> impl Iterator<Item = u32> + '_ {
         assert_eq!(printed(build.program("switched-sum", None).unwrap()), "11");
         assert_eq!(kept.map(|it| printed(Command::new(it))), ["12", "21"]);
         let target = &build.scratch_workspace.directory.with_file_name("debug");
-        assert!(target.join("deps").is_dir() && !target.join("switched-sum").exists());
+        assert!(target.is_dir() && !target.join("switched-sum").exists());
     }
 }
