@@ -24,6 +24,7 @@ mod founding;
 mod global;
 mod history;
 mod ignored;
+mod laws;
 mod load;
 mod member_changes;
 mod member_table;
@@ -38,6 +39,7 @@ mod replica_health;
 pub mod resend;
 mod routing;
 mod seeded;
+mod service;
 mod session_token;
 mod sleep;
 pub mod transaction;
@@ -58,6 +60,7 @@ pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[
         // One line per module.
         production::specs,
+        service::specs,
         control::specs,
         changes::specs,
         resend::specs,
@@ -83,6 +86,7 @@ pub fn all() -> Vec<Spec> {
         dynamo::specs,
         cache::specs,
         session_token::specs,
+        laws::specs,
     ];
     modules.iter().flat_map(|specs| specs()).map(pins::pinned).collect()
 }

@@ -2,6 +2,8 @@
 //! list of that history may reach the node at any time, and so may the fork that created the group.
 //!
 //! The models of splits run the registry together with Raft, and can afford only one move.
+//!
+//! Besides the registry's invariants, the model checks `REGISTRY-6`: a malformed peer list is refused.
 
 use ringleader_core::group::Config;
 use ringleader_core::ids::ReplicaId;
@@ -9,7 +11,7 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::Spec;
 use ringleader_protocols::history::Era;
 use ringleader_protocols::host::{
-    GroupId, InitialConfig, Member, NodeId, Origin, PeerList, Record, Registry,
+    AssignRefusal, GroupId, InitialConfig, Member, NodeId, Origin, PeerList, Record, Registry,
 };
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -17,7 +19,8 @@ use std::collections::BTreeSet;
 const NODE: NodeId = NodeId(1);
 const NODES: [NodeId; 3] = [NodeId(0), NODE, NodeId(2)];
 const LISTS_MAX: usize = 4;
-const CLAIMS: [&str; 5] = ["REGISTRY-1", "REGISTRY-2", "REGISTRY-3", "REGISTRY-4", "REGISTRY-5"];
+const CLAIMS: [&str; 6] =
+    ["REGISTRY-1", "REGISTRY-2", "REGISTRY-3", "REGISTRY-4", "REGISTRY-5", "REGISTRY-6"];
 
 pub(crate) fn specs() -> Vec<Spec> {
     let question = "whether a node starts each replica once, and follows its group's peer lists";
@@ -197,6 +200,24 @@ impl State {
         })
     }
 
+    /// Offers the registry damaged forms of the latest peer list.
+    fn refuses_malformed_lists(&self) -> bool {
+        let (first, stranger) = (self.latest().members[0], NodeId(9));
+        let with = |slot, node| {
+            let mut list = self.latest().clone();
+            list.members.push(Member::new(slot, node, 0, 1));
+            list
+        };
+        let mut unnumbered = self.latest().clone();
+        unnumbered.version = 0;
+        let (free, beyond) = (ReplicaId(ReplicaSet::IDS - 1), ReplicaId(ReplicaSet::IDS));
+        [unnumbered, with(first.slot, stranger), with(free, first.node), with(beyond, stranger)]
+            .iter()
+            .all(|it| {
+                self.registry.clone().assign(self.group, it, true) == Err(AssignRefusal::Malformed)
+            })
+    }
+
     /// Offers the replica a message between every two members that the group has ever had.
     fn hears_only_its_peers(&self, record: &Record) -> bool {
         // A configured node that has no peer list yet knows the founders.
@@ -269,6 +290,7 @@ impl Model for Moves {
             }
             state.require("REGISTRY-4", state.hears_only_its_peers(&record));
         }
+        state.require("REGISTRY-6", state.refuses_malformed_lists());
         Some(state)
     }
 

@@ -5,17 +5,18 @@
 //! The keys are placed to cover the edge cases: in the same leaf, in neighboring leaves, at both
 //! ends of the ring, and on both sides of the end of a shared range. Each key may initially be on
 //! either node, on both or on neither. A lost message ends the session, and a new session then
-//! begins.
+//! begins. A message may also be lost while an earlier reply arrives for a second time.
 
 use super::scenario::{Scenario, setting};
 use crate::cluster::Shared;
 use ringleader_engine::Spec;
 use ringleader_protocols::dynamo::{
-    Action, Area, Blob, Config, Conflicts, Envelope, Input, Key, Layout, MemoryStorage, Output,
-    Peer, Request, Ring, Timer,
+    Action, Area, Blob, Config, Conflicts, Envelope, Input, Key, Layout, MemoryStorage, Message,
+    Object, Output, Peer, Request, Ring, Timer,
 };
 use ringleader_protocols::host::NodeId;
 use stateright::{Model, Property};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The tokens of the nodes. Nodes 0 and 1 share the slots up to the first token and those after the
@@ -26,11 +27,18 @@ const SLOTS: [u16; 4] = [0x122f, 0x1230, 0x1230, 0xffff];
 /// 0 and 1 share.
 const FOREIGN_SLOT: u16 = 0x1231;
 
+/// The most keys that a reply may carry.
+const BATCH_KEYS: usize = 256;
+
 #[derive(Clone, Debug, Hash)]
 struct State {
     nodes: [Shared<(Peer, MemoryStorage)>; 2],
     /// The session's only message in transit, with its receiver.
     in_transit: Option<(usize, Envelope)>,
+    /// The last reply that node 0 has received.
+    received: Option<Envelope>,
+    /// The slots in which the nodes differed at first.
+    differing: Arc<BTreeSet<u16>>,
     has_lost: bool,
     has_begun: bool,
 }
@@ -40,6 +48,8 @@ enum Step {
     Begin,
     Deliver,
     Lose,
+    /// Node 0 receives its last reply again. If that has any effect, the message in transit is lost.
+    Repeat,
 }
 
 impl State {
@@ -64,6 +74,25 @@ impl State {
         while let Some((at, input)) = inputs.pop() {
             let sent = self.step(at, &input).into_iter().filter(|it| reaching.contains(&it.0));
             inputs.extend(sent.map(|(to, it)| (to, Input::Receive(NodeId(at as u64), it))));
+        }
+    }
+
+    /// Returns whether the message in transit is about differences only, and fits in one batch.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other messages carry only hashes")]
+    fn is_frugal(&self) -> bool {
+        let Some((_, envelope)) = &self.in_transit else { return true };
+        let is_lacking = |(key, object): &(Key, Object)| {
+            let held = self.nodes[0].1.records.get(&(Area::Replicas, key.clone()));
+            held.is_none_or(|it| it.object != *object)
+        };
+        match &envelope.message {
+            Message::Pull { slots, .. } => slots.iter().all(|it| self.differing.contains(it)),
+            Message::Pulled { objects, .. } => {
+                objects.len() <= BATCH_KEYS
+                    && objects.is_sorted_by(|a, b| a.0 < b.0)
+                    && objects.iter().all(is_lacking)
+            }
+            _ => true,
         }
     }
 
@@ -100,7 +129,14 @@ impl Model for Descent {
             storage.durable.layout = Arc::clone(&layout);
             (Peer::recover(config, storage.durable.clone(), 0), storage).into()
         });
-        let mut empty = State { nodes, in_transit: None, has_lost: false, has_begun: false };
+        let mut empty = State {
+            nodes,
+            in_transit: None,
+            received: None,
+            differing: Arc::default(),
+            has_lost: false,
+            has_begun: false,
+        };
         empty.put(Key::new(1, FOREIGN_SLOT, "foreign"), &[1]);
         let mut states = vec![empty.clone()];
         for (name, slot) in (0_u8..).zip(SLOTS) {
@@ -114,11 +150,18 @@ impl Model for Descent {
             states = states.into_iter().flat_map(placed).collect();
         }
         // Add a start state with more inner nodes, leaves and keys than fit in one message.
-        for name in 0..330_u16 {
-            empty.put(Key::new(1, name / 5 * 17, name.to_be_bytes()), &[1]);
+        for name in 0..448_u16 {
+            let reaching: &[usize] = if name % 7 < 2 { &[1, 0] } else { &[1] };
+            empty.put(Key::new(1, name / 7 * 17, name.to_be_bytes()), reaching);
+        }
+        for name in 0..140 {
+            empty.put(Key::new(1, 0xd000 + name, "k"), &[1]);
         }
         states.push(empty);
         for state in &mut states {
+            let [own, other] = state.nodes.each_ref().map(|it| &it.1.durable.leaves);
+            let leaves = own.keys().chain(other.keys()).filter(|it| own.get(it) != other.get(it));
+            state.differing = Arc::new(leaves.map(|it| it.1).collect());
             for node in &mut state.nodes {
                 node.0 = Peer::recover(node.0.config().clone(), node.1.durable.clone(), 0);
             }
@@ -131,19 +174,31 @@ impl Model for Descent {
         if state.in_transit.is_some() {
             steps.push(Step::Deliver);
             steps.extend((!state.has_lost).then_some(Step::Lose));
+            steps.extend(state.received.is_some().then_some(Step::Repeat));
         }
     }
 
-    fn next_state(&self, state: &State, step: Step) -> Option<State> {
-        let mut state = state.clone();
+    fn next_state(&self, before: &State, step: Step) -> Option<State> {
+        let mut state = before.clone();
         let (at, input) = match (step, state.in_transit.take()) {
             (Step::Begin, _) => (0, Input::Timer(Timer::Repair(0))),
             (Step::Deliver, sent) => {
                 let (to, envelope) = sent?;
+                if to == 0 {
+                    state.received = Some(envelope.clone());
+                }
                 (to, Input::Receive(NodeId(1 - to as u64), envelope))
             }
+            (Step::Repeat, sent) => {
+                let input = Input::Receive(NodeId(1), state.received.take()?);
+                state.in_transit = state.step(0, &input).pop();
+                if state.in_transit.is_none() && state.nodes[0].0 == before.nodes[0].0 {
+                    state.in_transit = sent;
+                }
+                return Some(state);
+            }
             (Step::Lose, _) => {
-                (state.has_lost, state.has_begun) = (true, false);
+                (state.has_lost, state.has_begun, state.received) = (true, false, None);
                 // Restart the node instead of waiting for the session's timeout. That has the same
                 // effect, and also resets the message ids.
                 let (peer, storage) = &mut *state.nodes[0];
@@ -159,6 +214,7 @@ impl Model for Descent {
         vec![
             Property::always("KV-3", |_, state: &State| !state.is_over() || state.has_converged()),
             Property::always("KV-7", |_, state: &State| state.nodes[0].1.leaves_match()),
+            Property::always("KV-16", |_, state: &State| state.is_frugal()),
             Property::sometimes("a session ends after a lost one", |_, state: &State| {
                 state.is_over() && state.has_lost
             }),
@@ -170,7 +226,7 @@ pub(super) fn spec() -> Spec {
     Spec::new("dynamo-merkle-keys", "whether a descent finds every key that differs", Descent)
         .subject("dynamo")
         .bounds(
-            "nodes: 2 of 3, N=2, 4 keys in every placement or 330 on one node, lost messages: 1",
+            "nodes: 2 of 3, N=2, 4 keys in every placement or 588 in one, lost messages: 1, any repeated replies",
         )
         .trigger("KV-3", |_, state| state.is_over())
         .build()

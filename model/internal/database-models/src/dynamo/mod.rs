@@ -1,4 +1,9 @@
 //! Models of Dynamo mode. They run [`Peer`](ringleader_protocols::dynamo::Peer), as the server does.
+//!
+//! The protocol's module states the properties `KV-1` to `KV-15`. The models add one about effort:
+//!
+//! * `KV-16` no work is wasted. A calm request leaves no hint and no open request behind, a repeated layout restarts
+//!   nothing, and anti-entropy sends only what differs, in batches.
 
 mod catalog;
 mod counters;
@@ -24,7 +29,7 @@ use ringleader_engine::Spec;
 pub(crate) fn specs() -> Vec<Spec> {
     let mut specs: Vec<Spec> = catalog().into_iter().map(Entry::build).collect();
     specs.extend([counters::spec(), gossip::spec(), hints::spec(), merkle::spec()]);
-    specs.extend([ring::spec(), walk::spec()]);
+    specs.extend([ring::spec(), walk::spec(), world::drills::spec()]);
     specs
 }
 

@@ -6,6 +6,7 @@
 
 mod clients;
 mod control;
+pub(super) mod drills;
 mod faults;
 mod narration;
 mod recovery;
@@ -229,7 +230,7 @@ impl World {
 
     /// Records a violation of `property` unless `holds` is true.
     fn require(&mut self, property: &'static str, holds: bool) {
-        debug_assert!(holds || CLAIMS.contains(&property));
+        debug_assert!(holds || CLAIMS.contains(&property) || drills::CLAIMS.contains(&property));
         if !holds && !self.violated.contains(&property) {
             self.violated.push(property);
         }

@@ -140,13 +140,18 @@ impl World {
         let guarantee = scenario.promise.unwrap_or(guarantee(setting, call));
         let same_key = those(&scenario.calls, |it| it.key() == call.key());
         if self.live_calls(scenario) & same_key != 0 {
+            // A strong read makes what it returns as durable as a write, whatever W it names.
+            let (writes, copies) = match (is_read, guarantee) {
+                (true, Guarantee::Strong) => (values(&answer.object), setting.0.w),
+                (true, _) => (0, 0),
+                (false, _) => (1 << number, quorums.w),
+            };
             let holds = |&at: &u8| {
                 self.control.victim == Some(at)
-                    || history.keeps(1 << number, values_on([self.node(at).disk()]))
+                    || history.keeps(writes, values_on([self.node(at).disk()]))
             };
-            self.require("KV-2", is_read || self.ids().filter(holds).count() >= quorums.w.into());
+            self.require("KV-2", copies == 0 || self.ids().filter(holds).count() >= copies.into());
             if guarantee == Guarantee::Strong {
-                let writes = if is_read { values(&answer.object) } else { 1 << number };
                 self.require("KV-2", self.next_ring_holds(setting, (at, call), writes));
             }
             self.require("KV-6", !is_read || history.keeps_session(number));

@@ -51,6 +51,11 @@ impl Control {
             probed: None,
         }
     }
+
+    /// Returns whether every node that should own keys is in the ring.
+    pub(super) fn has_wanted_owners(&self) -> bool {
+        self.active.iter().all(|it| self.layout.ring.member(id(*it)).is_some())
+    }
 }
 
 fn set(nodes: &mut Vec<u8>, node: u8, is_in: bool) {
@@ -144,6 +149,11 @@ impl World {
     }
 
     pub(super) fn publish(&mut self, layout: Arc<Layout>) {
+        // A node that enters with old keys may bring back values whose tombstones are collected.
+        let (before, mut nodes) = (self.control.layout.nodes(), layout.nodes().into_iter());
+        let is_empty =
+            |node| self.node(position(node)).disk().records.values().all(|it| it.object.is_empty());
+        self.require("KV-4", nodes.all(|it| before.contains(&it) || is_empty(it)));
         (self.control.layout, self.control.has_tried_transfers) = (layout, false);
         self.has_written = true;
     }

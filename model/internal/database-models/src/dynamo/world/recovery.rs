@@ -35,7 +35,10 @@ impl World {
         }
         self.finish_requests(scenario);
         self.change_ring(scenario, TICKS_MAX, false);
-        self.require("KV-11", self.control.layout.next.is_none());
+        self.require(
+            "KV-11",
+            self.control.layout.next.is_none() && self.control.has_wanted_owners(),
+        );
         self.converge(scenario);
         self.probe_key(scenario, scenario.nodes - 1);
         self.collect(scenario);
@@ -259,7 +262,7 @@ impl World {
     }
 
     /// Checks `KV-12`.
-    fn collect(&mut self, scenario: &Scenario) {
+    pub(super) fn collect(&mut self, scenario: &Scenario) {
         let nodes: Vec<_> = self.control.layout.nodes().into_iter().map(position).collect();
         if nodes.iter().any(|it| self.has_tombstones(*it)) {
             self.confirm_tombstones(scenario);
