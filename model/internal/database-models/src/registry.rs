@@ -3,7 +3,8 @@
 //!
 //! The models of splits run the registry together with Raft, and can afford only one move.
 //!
-//! Besides the registry's invariants, the model checks `REGISTRY-6`: a malformed peer list is refused.
+//! Besides the registry's invariants, the model checks `REGISTRY-6`: a malformed peer list is refused, and so is a
+//! fork that would create a home group.
 
 use ringleader_core::group::Config;
 use ringleader_core::ids::ReplicaId;
@@ -211,9 +212,19 @@ impl State {
         let mut unnumbered = self.latest().clone();
         unnumbered.version = 0;
         let (free, beyond) = (ReplicaId(ReplicaSet::IDS - 1), ReplicaId(ReplicaSet::IDS));
-        [unnumbered, with(first.slot, stranger), with(free, first.node), with(beyond, stranger)]
-            .iter()
-            .all(|it| {
+        let lists = [
+            unnumbered,
+            with(first.slot, stranger),
+            with(free, first.node),
+            with(beyond, stranger),
+        ];
+        let may_fork = |group, list: &PeerList| {
+            let members = self.latest().membership();
+            InitialConfig::new(group, list.clone(), members).is_allowed_under(members)
+        };
+        !may_fork(GroupId(0), self.latest())
+            && !lists.iter().any(|it| may_fork(GroupId::FIRST_PARTITION, it))
+            && lists.iter().all(|it| {
                 self.registry.clone().assign(self.group, it, true) == Err(AssignRefusal::Malformed)
             })
     }

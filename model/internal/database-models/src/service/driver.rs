@@ -10,12 +10,16 @@ pub(super) type Raft = Group<u8>;
 /// The number of inputs after which the replicas must have come to rest.
 const INPUTS_MAX: usize = 20_000;
 
+const SNAPSHOT_PARTS: u32 = 2;
+
 #[derive(Clone)]
 struct Replica {
     raft: Raft,
     config: Config,
     disk: Durable<u8>,
     checkpointed: LogIndex,
+    /// The number of parts that are staged of a snapshot.
+    staged: u32,
     armed: BTreeSet<Timer>,
 }
 
@@ -46,7 +50,8 @@ impl Cluster {
         let (id, mut effects) = (config.id, Effects::new());
         let recovered = Recovered { durable: disk.clone(), checkpointed, wiped: false };
         let raft = Raft::recover(&config, recovered, self.now, &mut effects);
-        let replica = Replica { raft, config, disk, checkpointed, armed: BTreeSet::new() };
+        let replica =
+            Replica { raft, config, disk, checkpointed, staged: 0, armed: BTreeSet::new() };
         match self.replicas.get_mut(usize::from(id.0)) {
             Some(old) => *old = replica,
             None => self.replicas.push(replica),
@@ -78,10 +83,23 @@ impl Cluster {
 
     /// Fires a timer if it is armed, and runs the cluster until it is at rest.
     pub(super) fn fire(&mut self, id: ReplicaId, timer: Timer) {
-        if self.replica(id).armed.remove(&timer) {
+        if self.disarm(id, timer) {
             self.due.push_back((id, Input::Timer(timer)));
             self.settle();
         }
+    }
+
+    /// Disarms a timer, and returns whether it was armed.
+    pub(super) fn disarm(&mut self, id: ReplicaId, timer: Timer) -> bool {
+        self.replica(id).armed.remove(&timer)
+    }
+
+    pub(super) fn is_armed(&self, id: ReplicaId, timer: Timer) -> bool {
+        self.replicas[usize::from(id.0)].armed.contains(&timer)
+    }
+
+    pub(super) fn checkpointed(&self, id: ReplicaId) -> LogIndex {
+        self.replicas[usize::from(id.0)].checkpointed
     }
 
     /// Submits the requests at the same moment, and returns the answers that they get without any timer.
@@ -153,11 +171,17 @@ impl Cluster {
         let mut tell = |told| self.due.push_back((at, Input::Told(told)));
         match *ask {
             Ask::Apply { upto } => tell(Told::Applied(upto)),
-            Ask::Stage { mark, last: true, .. } => tell(Told::Staged(mark)),
-            Ask::Stage { .. } => {}
+            Ask::Stage { mark, part, last, .. } => {
+                if last {
+                    tell(Told::Staged(mark));
+                }
+                self.replica(at).staged = part + 1;
+            }
             Ask::Install { mark } => {
                 tell(Told::Installed(mark.end.index));
-                self.replica(at).checkpointed = mark.end.index;
+                let replica = self.replica(at);
+                assert_eq!(replica.staged, SNAPSHOT_PARTS, "a part of the state is missing");
+                (replica.checkpointed, replica.staged) = (mark.end.index, 0);
             }
             Ask::AnswerFrom { id, index } | Ask::ReadReady { id, index } => {
                 self.answers.insert(id, Ok(index));
@@ -174,7 +198,7 @@ impl Cluster {
                 self.send(at, to, Message::Pulled { term, prev, entries, log_end, commit });
             }
             Ask::SendSnapshot { to, term, mark, part } => {
-                let (last, content) = (part == 1, Vec::new());
+                let (last, content) = (part + 1 == SNAPSHOT_PARTS, Vec::new());
                 self.send(at, to, Message::SnapshotPart { term, mark, part, last, content });
             }
         }

@@ -5,7 +5,8 @@
 //!
 //! * `SERVICE-1` while a quorum is connected, a valid request succeeds without any timer, and an invalid one is refused.
 //! * `SERVICE-2` a leader that is cut off steps down, and election timeouts give the group another one.
-//! * `SERVICE-3` heartbeats bring every connected replica up to date, and checkpoints trim the log.
+//! * `SERVICE-3` heartbeats bring every connected replica up to date and reset its election timer, and checkpoints
+//!   trim the log.
 //! * `SERVICE-4` what a replica tells its driver about members, learners, repairs and its lease is true.
 //! * `SERVICE-5` a timer that fires early has no effect, and neither has a malformed message.
 //! * `SERVICE-6` a replica halts at a message that contradicts a committed entry, or that shows a second leader of its
@@ -131,6 +132,8 @@ impl Service {
     }
 
     fn heartbeats(&mut self, count: usize) {
+        let (followers, rounds) = (self.receivers().without(self.leader), self.raft().rounds());
+        followers.iter().for_each(|id| _ = self.cluster.disarm(id, Timer::Election));
         for _ in 0..count {
             self.cluster.fire(self.leader, Timer::Heartbeat);
             for id in self.receivers().iter() {
@@ -145,6 +148,33 @@ impl Service {
             let raft = self.cluster.raft(id);
             self.require("SERVICE-3", raft.commit() == self.raft().log().last());
         }
+        for id in followers.iter() {
+            let raft = self.cluster.raft(id);
+            let is_true = raft.may_be_voter() == self.members.voters.contains(id)
+                && !raft.holds_lease(self.cluster.now);
+            self.require("SERVICE-4", is_true);
+            self.require("SERVICE-3", self.cluster.is_armed(id, Timer::Election));
+        }
+        self.check_lease();
+        self.require("SERVICE-3", self.may_hold_lease() || self.raft().rounds() == rounds);
+        let floor =
+            self.members.storage_voters().iter().map(|it| self.cluster.checkpointed(it)).min();
+        // A leader trims when it hears of a checkpoint, and a heartbeat prompts only other storage replicas to report one.
+        let is_alone = self.members.storage_voters().size() == 1;
+        let may_keep = is_alone || self.cluster.down.is_some() || self.config.trim == Trim::Never;
+        self.require("SERVICE-3", may_keep || Some(self.raft().log().start().index) >= floor);
+    }
+
+    fn may_hold_lease(&self) -> bool {
+        self.config.timing.lease.is_some() && self.leaseless != Some(self.raft().term())
+    }
+
+    /// Checks that the leader has its lease, after a read or a heartbeat that has renewed it.
+    fn check_lease(&mut self) {
+        self.require(
+            "SERVICE-4",
+            self.raft().holds_lease(self.cluster.now) == self.may_hold_lease(),
+        );
     }
 
     fn write(&mut self) {
@@ -157,14 +187,13 @@ impl Service {
         let commit = self.raft().commit();
         let answers = self.cluster.ask(self.leader, [Request::Read, Request::Read]);
         self.require("SERVICE-1", answers == [Some(Ok(commit)); 2]);
-        let has_lease =
-            self.config.timing.lease.is_some() && self.leaseless != Some(self.raft().term());
-        self.require("SERVICE-4", self.raft().holds_lease(self.cluster.now) == has_lease);
+        self.check_lease();
     }
 
     fn checkpoint(&mut self) {
         self.heartbeats(1);
-        self.receivers().iter().for_each(|id| self.cluster.checkpoint(id));
+        let all = self.cluster.down.into_iter().fold(self.receivers(), ReplicaSet::with);
+        all.iter().for_each(|id| self.cluster.checkpoint(id));
         self.heartbeats(1);
         let is_whole = self.cluster.down.is_none();
         for id in self.receivers().iter() {
@@ -258,11 +287,21 @@ impl Service {
             self.heartbeats(1);
             self.cluster.fire(peer, Timer::Election);
             self.require("SERVICE-5", self.cluster.raft(peer).leader() == Some(self.leader));
+            let (transfer, change) =
+                (Request::Transfer { to: peer }, Request::Change(Change::Remove(peer)));
+            let answers =
+                self.cluster.ask(peer, [Request::Write(0), Request::Read, transfer, change]);
+            let redirect = Some(Err(Answer::NotLeader { leader: Some(self.leader) }));
+            self.require("SERVICE-1", answers == [redirect; 4]);
         }
-        if self.cluster.down.is_none() {
-            let raft = self.raft();
-            self.require("SERVICE-4", raft.fence().is_some_and(|it| raft.may_repair_a_log(it)));
-        }
+        let raft = self.raft();
+        let lags = |id| self.cluster.raft(id).log().end() != raft.log().end();
+        let is_right = match raft.fence().map(|it| raft.may_repair_a_log(it)) {
+            Some(true) => !self.members.storage_voters().iter().any(lags),
+            Some(false) => self.cluster.down.is_some(),
+            None => false,
+        };
+        self.require("SERVICE-4", is_right);
     }
 
     fn any_step(&self, random: &mut Random) -> Option<Step> {
@@ -282,14 +321,15 @@ impl Service {
                 )?(id);
                 let may_end = works(changed(self.members, change).unwrap_or(self.members), down);
                 let is_reachable = down != Some(id) || change == Change::Remove(id);
-                // A replica never changes its kind, and one that has been a learner holds the state.
-                let is_fit = change != Change::AddLog(id)
-                    || self.members.voters.contains(id)
-                    || self.cluster.raft(id).term() == Term(0)
-                        && !self.raft().lasting_learners().contains(id);
+                // A replica's kind is fixed by its configuration.
+                let is_fit = self.members.voters.contains(id)
+                    || (change == Change::AddLog(id)) == self.config.log_replicas.contains(id);
                 (may_end && is_reachable && is_fit).then_some(Step::Change(change))
             }
-            8 => Some(Step::Learners(all.filter(|_| random.below(3) == 0).collect())),
+            8 => {
+                let storage = all.filter(|it| !self.config.log_replicas.contains(*it));
+                Some(Step::Learners(storage.filter(|_| random.below(3) == 0).collect()))
+            }
             9 if down.is_none() && random.below(2) == 0 => {
                 is_successor.then_some(Step::FailedTransfer(id))
             }
@@ -317,7 +357,8 @@ impl Run for Service {
     fn start(random: &mut Random) -> Self {
         let voters = [1, 2, 3, 3, 3, 4][random.below(6)];
         let mut config = Config::new(ReplicaId(0), ReplicaSet::first(voters));
-        config.log_replicas = (2..voters).map(ReplicaId).take(random.below(2)).collect();
+        config.log_replicas =
+            (2..voters).take(random.below(2)).chain(5..REPLICAS).map(ReplicaId).collect();
         (config.append_entries_max, config.inflight_entries_max) =
             [(1, 1), (2, 4), (64, 1024)][random.below(3)];
         config.timing.lease = (random.below(2) == 0).then_some(Lease::USUAL);

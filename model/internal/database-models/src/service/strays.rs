@@ -5,6 +5,7 @@ use super::driver::Raft;
 use ringleader_core::group::{Entry, Flow, Message, Payload, SnapshotMark, Timer};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
+use ringleader_core::quorum::ReplicaSet;
 
 /// A replica, and the peer from which it hears.
 #[derive(Clone, Copy)]
@@ -36,7 +37,7 @@ impl Target<'_> {
         Some(Message::Append { term, prev, entries, commit: LogIndex::ZERO })
     }
 
-    /// Returns whether the replica halts, and acknowledges nothing, when it hears of a second leader of its own term or
+    /// Returns whether the replica halts for good, and acknowledges nothing, when it hears of a second leader of its own term or
     /// of a history that contradicts its committed entries.
     pub(super) fn halts_at_contradictions(self) -> bool {
         let (raft, mut messages) = (self.raft, Vec::new());
@@ -64,8 +65,11 @@ impl Target<'_> {
             }
         }
         messages.into_iter().map(|it| self.hears(it)).all(|(raft, effects)| {
-            raft.is_halted()
+            let (_, later) =
+                Target { raft: &raft, ..self }.hears(Message::Confirm { term, round: 1 });
+            effects.as_slice().iter().any(|it| matches!(it, Effect::Halt { .. }))
                 && !effects.as_slice().iter().any(|it| matches!(it, Effect::Send { .. }))
+                && later.as_slice().is_empty()
         })
     }
 
@@ -89,6 +93,18 @@ impl Target<'_> {
             Message::Pull { term, after: unknown },
         ];
         if !raft.is_leader() {
+            for of_end in [Term(0), unknown.term] {
+                let end = LogEnd { term: of_end, index: unknown.index.next() };
+                let mark =
+                    SnapshotMark { end, members_index: LogIndex::ZERO, members: raft.members() };
+                messages.push(Message::SnapshotPart {
+                    term,
+                    mark,
+                    part: 0,
+                    last: true,
+                    content: Vec::new(),
+                });
+            }
             let prev = LogEnd { term: Term(0), index: LogIndex::ZERO };
             for of_entries in [&[Term(0)][..], &[unknown.term], &[term, Term(term.0 - 1)]] {
                 let entries = of_entries.iter().map(|&term| Entry { term, payload: Payload::NoOp });
@@ -105,6 +121,12 @@ impl Target<'_> {
         }
         let timer = if raft.is_leader() { Timer::Election } else { Timer::Heartbeat };
         let results = messages.into_iter().map(|it| self.hears(it));
-        results.chain([self.after(Input::Timer(timer))]).all(|it| it.1.as_slice().is_empty())
+        let impostors = [raft.id(), ReplicaId(ReplicaSet::IDS)].map(|from| {
+            Self { from, ..self }.hears(Message::Confirm { term: unknown.term, round: 1 })
+        });
+        results
+            .chain(impostors)
+            .chain([self.after(Input::Timer(timer))])
+            .all(|it| it.1.as_slice().is_empty())
     }
 }

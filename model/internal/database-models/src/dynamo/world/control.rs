@@ -52,9 +52,12 @@ impl Control {
         }
     }
 
-    /// Returns whether every node that should own keys is in the ring.
+    /// Returns whether every node that should own keys is in the ring, and every drained node that it can spare is not.
     pub(super) fn has_wanted_owners(&self) -> bool {
-        self.active.iter().all(|it| self.layout.ring.member(id(*it)).is_some())
+        let Layout { ring, tables, .. } = &*self.layout;
+        let (owns, is_least) =
+            (|it: &u8| ring.member(id(*it)).is_some(), ring.members().len() <= tables[0].n.into());
+        self.active.iter().all(owns) && (is_least || !self.draining.iter().any(owns))
     }
 }
 
@@ -150,10 +153,16 @@ impl World {
 
     pub(super) fn publish(&mut self, layout: Arc<Layout>) {
         // A node that enters with old keys may bring back values whose tombstones are collected.
-        let (before, mut nodes) = (self.control.layout.nodes(), layout.nodes().into_iter());
+        let (before, after) = (self.control.layout.nodes(), layout.nodes());
         let is_empty =
             |node| self.node(position(node)).disk().records.values().all(|it| it.object.is_empty());
-        self.require("KV-4", nodes.all(|it| before.contains(&it) || is_empty(it)));
+        let enter_empty = after.iter().all(|it| before.contains(it) || is_empty(*it));
+        // A node that leaves with keys may take the last copy of a write along.
+        let is_lost = |node| self.control.victim == Some(position(node));
+        let leave_empty =
+            before.iter().all(|it| after.contains(it) || is_lost(*it) || is_empty(*it));
+        self.require("KV-4", enter_empty);
+        self.require("KV-1", leave_empty);
         (self.control.layout, self.control.has_tried_transfers) = (layout, false);
         self.has_written = true;
     }

@@ -22,11 +22,13 @@ pub(super) const CLAIMS: [&str; 9] =
 
 type Script = fn(&mut Drill<'_>);
 
-const DRILLS: [(&str, Script); 8] = [
+const DRILLS: [(&str, Script); 10] = [
     ("a put and a put that is too large, with all nodes up", |it| it.calm()),
     ("a put whose first messages are lost", |it| it.lost_messages()),
     ("puts while owners are silent, but not suspected", |it| it.silent_owners()),
     ("gets while the nodes are in different epochs", |it| it.epochs()),
+    ("a get through a node that is behind, and that misses the layout once", |it| it.lost_layout()),
+    ("gossip that only one node begins", |it| it.gossip()),
     ("a session whose first write has missed its coordinator", |it| it.session()),
     ("a session that begins with a context of collected data", |it| it.old_context()),
     ("deletes whose tombstones are collected while hints wait", |it| it.hints_and_tombstones()),
@@ -141,6 +143,31 @@ impl Drill<'_> {
         let before = self.world.node(self.via).clone();
         self.world.announce(self.scenario, self.via);
         self.world.require("KV-16", *self.world.node(self.via) == before);
+    }
+
+    fn lost_layout(&mut self) {
+        let (scenario, via, request) = (self.scenario, self.via, self.request(0, Action::Get));
+        let world = &mut self.world;
+        world.publish(Arc::new(world.control.layout.without_table(0)));
+        world.control.down = vec![via];
+        world.spread(scenario);
+        world.control.down.clear();
+        world.step(scenario, via, &Input::Request(u64::MAX, request));
+        world.control.down = vec![via];
+        world.settle(scenario);
+        world.control.down.clear();
+        world.ids().for_each(|node| world.fire(scenario, node, Timer::Retry));
+        world.finish_requests(scenario);
+        world.require("KV-10", matches!(world.control.probed, Some(Ok(_))));
+    }
+
+    fn gossip(&mut self) {
+        for random in 0..40 {
+            self.world.fire(self.scenario, self.via, Timer::Gossip(random));
+            self.world.settle(self.scenario);
+        }
+        let peer = &self.world.node(self.via).peer;
+        self.world.require("KV-10", !(0..NODES).any(|it| peer.suspects(NodeId(it.into()))));
     }
 
     fn session(&mut self) {
@@ -264,6 +291,6 @@ pub(in crate::dynamo) fn spec() -> Spec {
     let describe = |drills: &Drills, (at, world, _): &<Drills as Model>::State| {
         format!("{:?}", drills.0[*at].settings[world.setting])
     };
-    let bounds = "nodes: 5, N=3 R=2 W=2, 6 kinds of table, 8 fixed scripts";
+    let bounds = "nodes: 5, N=3 R=2 W=2, 6 kinds of table, 10 fixed scripts";
     CLAIMS.into_iter().fold(spec, claim).subject("dynamo").bounds(bounds).describe(describe).build()
 }
