@@ -1,4 +1,4 @@
-//! Tests that policies neither outlive their users nor die with their tables.
+//! Tests that policies neither outlive their users nor die with their tables or their names.
 
 use crate::cluster::{Cluster, KEYS, SIGNED, body_of, eventually, until};
 use ringleader::simulated::signed_headers_in;
@@ -113,4 +113,21 @@ fn deleting_a_user_or_a_table_gives_nobody_access() {
     assert!(access(cluster, "list").contains("deleted table salaries"));
     access(cluster, "forget-table salaries");
     assert_eq!(denials(), [false; 4]);
+
+    let (id, at) = (backup["BackupArn"].as_str().unwrap(), cluster.endpoint(0));
+    let aside = "salaries.recovered-0123abcd";
+    let flags = format!("--backup {id} --as {aside} --credentials keys --endpoint {at}");
+    let (code, said) = cluster.run(&format!("backup restore --archive archive {flags}"));
+    assert_eq!(code, 0, "{said}");
+    let renamed = &json!({"TableName": aside});
+    call(cluster, ann, "Scan", renamed).unwrap();
+    assert!(is_denied(bob, "Scan", renamed));
+
+    let deny =
+        json!({"Statement": {"Effect": "Deny", "Action": "dynamodb:Scan", "Resource": TABLE}});
+    std::fs::write(cluster.path("deny"), deny.to_string()).unwrap();
+    for line in ["put-policy deny deny", "attach ann deny"] {
+        access(cluster, line);
+    }
+    assert!(is_denied(ann, "Scan", renamed));
 }

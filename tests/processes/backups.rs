@@ -155,6 +155,9 @@ fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
     assert_eq!(ids(&new, "orders", None), "misfit");
     assert!(new.text(0, "GET /kv/carts/ann").contains("no-such-key"));
     backup(&new, "status", 0, "restore");
+
+    fs::remove_dir_all(new.path("archive/kv")).unwrap();
+    restore(&new, "--kv --table carts --as again", 1, "is missing, or has lost its manifest");
 }
 
 #[test]

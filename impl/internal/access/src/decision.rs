@@ -12,6 +12,7 @@ use crate::policy::{Action, Budget, Context, Effect, Key, Policy, Question, Valu
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_archive::time_text;
 use ringleader_cluster::clock::{self, unix_ms};
+use ringleader_cluster::recovery::former_name;
 use ringleader_item::{ReturnCapacity, Security};
 use std::borrow::Cow;
 use std::cell::{Cell, OnceCell};
@@ -158,6 +159,7 @@ impl<'a> Case<'a> {
                 None => {}
             }
         }
+        denier = denier.or_else(|| self.denier_of_former_name(&arn, context));
         if self.scanned.lacks_time.get() {
             let cause = clock::dispute();
             let cause = cause.as_deref().unwrap_or("this server has not compared its clock yet");
@@ -180,6 +182,15 @@ impl<'a> Case<'a> {
             "User: {who} is not authorized to perform: {action} on resource: {arn} {cause}"
         );
         Err(ApiError::new(ErrorKind::AccessDenied, message))
+    }
+
+    /// Returns a policy that denies the need under the name that the table had before a recovery set it aside.
+    fn denier_of_former_name(&self, arn: &str, context: &dyn Context) -> Option<Source<'a>> {
+        let Resource::Table(name, _) = &self.need.resource else { return None };
+        let former = former_name(name.as_str())?;
+        let arn = arn.replacen(&format!(":table/{name}"), &format!(":table/{former}"), 1);
+        let question = self.question(&arn, context);
+        self.policies().find(|it| it.1.effect(&question) == Some(Effect::Deny)).map(|it| it.0)
     }
 
     /// Fails only if a policy denies the need explicitly.

@@ -170,7 +170,7 @@ impl Archive {
     /// Describes a source by its manifests, or else by its entry in the catalog.
     pub(super) async fn source(&self, kind: Kind, id: &str) -> Result<Source, Error> {
         let source = self.read_manifests(kind, id).await?;
-        if source.table.is_some() || kind == Kind::Kv {
+        if source.table.is_some() {
             return Ok(source);
         }
         if !source.damage.is_empty() {

@@ -41,6 +41,10 @@ pub fn size((key, values): &Row) -> usize {
     key.len() + values.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
 }
 
+pub fn folder(id: &str) -> String {
+    format!("kv/{id}")
+}
+
 pub fn manifest(id: &str) -> String {
     format!("kv/{id}/manifest")
 }

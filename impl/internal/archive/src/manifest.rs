@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `backups/ID/manifest` | a [`Backup`]; it is written last |
 //! | `backups/ID/data/NUMBER[-ATTEMPT]` | its [`Entry`]s, in the order of their keys |
-//! | `catalog/backups/ID`, `catalog/series/TABLE-NUMBER` | an [entry](super::catalog) |
+//! | `catalog/backups/ID`, `catalog/kv/ID`, `catalog/series/TABLE-NUMBER` | an [entry](super::catalog) |
 //! | `series/TABLE-NUMBER/rounds/ROUND` | a [`Round`] |
 //! | `series/TABLE-NUMBER/data/[FIRST/]ROUND-RANDOM` | entries, or records of a journal |
 

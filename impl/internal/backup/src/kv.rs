@@ -5,8 +5,8 @@ use super::reply::{JobState, KvBackupStep, KvRestoreStep, RestoreSource};
 use super::{Backups, Refusal};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ringleader_archive::kv::Attributed;
-use ringleader_archive::kv::{Backup, Row, data, manifest, size};
+use ringleader_archive::catalog::Entry;
+use ringleader_archive::kv::{Attributed, Backup, Row, data, folder, manifest, size};
 use ringleader_archive::manifest::is_id;
 use ringleader_archive::{self as archive, time_text};
 use ringleader_cluster::clock::unix_ms;
@@ -84,6 +84,8 @@ impl Backups {
         if page.next.is_none() {
             let attributed = Attributed { backup: &backup, writer: self.writer() };
             persist(async || archive.write_json(&manifest(&id), &attributed).await).await?;
+            let entry = Entry { table: backup.table.name.clone(), name: Some(backup.name.clone()) };
+            persist(async || archive.write_entry(&folder(&id), &entry).await).await?;
         }
         let cursor = Cursor { id, backup, next: page.next };
         Ok(KvBackupStep {

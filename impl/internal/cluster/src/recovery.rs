@@ -19,6 +19,7 @@ mod plan;
 mod survey;
 
 pub use fenced::refuse_if_fenced;
+pub use holdings::former_name;
 pub use messages::{Order, Progress, Stage};
 pub use participant::start;
 pub use plan::Plan;

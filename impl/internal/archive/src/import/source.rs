@@ -89,11 +89,16 @@ pub(super) fn holds_items(name: &str, prefix: &str) -> bool {
     !(is_hidden || is_manifest || is_marker || file.starts_with("~$"))
 }
 
+/// Returns whether a folder has the name that an export gives it.
+fn is_export(folder: &str) -> bool {
+    parent(parent(folder).0).1 == EXPORTS
+}
+
 /// Returns the folder of the export to which an object belongs, judging only by the object's name.
 fn export_of<'n>(name: &'n str, prefix: &str) -> Option<&'n str> {
     let (folder, file) = split(name);
     let is_hidden = format!("/{folder}").rfind("/.").is_some_and(|at| at >= prefix.len());
-    let is_export = |folder| parent(parent(folder).0).1 == EXPORTS;
+
     match parent(folder) {
         _ if is_hidden => None,
         _ if file == SUMMARY || file == FILES || file == STARTED && is_export(folder) => {
@@ -175,6 +180,11 @@ async fn fetch(
         Ok(content) => Ok(Some((name, content))),
         Err(Error::Missing(_)) => Ok(None),
         Err(error @ Error::Refused(_)) if size.is_none() => {
+            if name.ends_with(SUMMARY) && is_export(split(&name).0) {
+                return Err(Refusal::Export(format!(
+                    "{error}; without that manifest, the export may be incomplete; allow the server to read it, or copy the data files to a folder of their own"
+                )));
+            }
             tracing::warn!(%error, "an import cannot look for a manifest of an export");
             Ok(None)
         }

@@ -2,6 +2,7 @@
 
 use super::source::holds_items;
 use super::*;
+use crate::bucket::{Bucket, Reply};
 use ringleader_item::{
     BillingMode, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription, TableId,
     TableName, TableOptions,
@@ -315,5 +316,45 @@ async fn a_file_that_decodes_only_in_part_is_refused_whole() {
         let found = import(&[("a", &file)], &format).await;
         assert!(matches!(found, Err(Refusal::Encoding(_))), "{found:?}");
         assert_eq!(import(&[("a.charset=gbk", &file)], &format).await.unwrap(), [2]);
+    }
+}
+
+/// A bucket that lets the server read nothing outside the prefix of an import.
+struct Confined;
+
+impl Bucket for Confined {
+    fn get(&self, name: &str, _: Option<std::ops::Range<u64>>) -> Reply<Bytes> {
+        Box::pin(std::future::ready(Err(Error::Refused(format!("{name} is denied")))))
+    }
+
+    fn create(&self) -> Reply<()> {
+        unreachable!()
+    }
+
+    fn put(&self, _: &str, _: Bytes) -> Reply<()> {
+        unreachable!()
+    }
+
+    fn list(&self, _: &str) -> Reply<Vec<(String, u64)>> {
+        unreachable!()
+    }
+
+    fn folders(&self, _: &str) -> Reply<Vec<String>> {
+        unreachable!()
+    }
+
+    fn delete(&self, _: &str) -> Reply<()> {
+        unreachable!()
+    }
+}
+
+#[tokio::test]
+async fn an_export_whose_manifests_are_denied_is_refused() {
+    let bucket: Objects = std::rc::Rc::new(Confined);
+    for (prefix, is_export) in [("AWSDynamoDB/0123-ab/data/", true), ("own/data/", false)] {
+        let objects = vec![(format!("{prefix}a.json"), 1)];
+        let found = source::files(&bucket, (prefix, objects), &Format::Json).await;
+        assert_eq!(matches!(found, Err(Refusal::Export(_))), is_export, "{prefix}");
+        assert_eq!(found.is_ok(), !is_export, "{prefix}");
     }
 }

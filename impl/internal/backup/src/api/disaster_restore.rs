@@ -116,10 +116,15 @@ impl Coordinator {
         job.request = json!({ SOURCE: source });
         if request.has_settings {
             job.table.description.definition.tags.clone_from(&old.definition.tags);
-            // A policy names its table, so it is restored only if the table keeps its name.
-            if old.definition.name == request.target {
-                let policy = schema.options.security.policies.get(&Security::TABLE).cloned();
-                job.table.options.security.policies.extend(policy.map(|it| (Security::TABLE, it)));
+            if let Some((revision, text)) = schema.options.security.policies.get(&Security::TABLE) {
+                // A policy's ARNs name its table. If one still names another table, the policy denies everything.
+                let rename = |text: String, end| {
+                    let [from, to] = [&old.definition.name, &request.target]
+                        .map(|it| format!(":table/{it}{end}"));
+                    text.replace(&from, &to)
+                };
+                let text = ['"', '/'].into_iter().fold(text.clone(), rename);
+                job.table.options.security.policies.insert(Security::TABLE, (*revision, text));
             }
             job.request[SETTINGS] = json!({
                 "stream": schema.options.stream.filter(Stream::is_enabled).map(|it| it.view.name()),

@@ -16,6 +16,8 @@ pub(super) type Chosen<'s> = BTreeMap<GroupId, &'s Replica>;
 /// leaves room for the suffix.
 const KEPT_NAME_MAX: usize = 220;
 
+const SET_ASIDE: &str = ".recovered-";
+
 impl Survey {
     pub(super) fn home_of(&self, table: &TableName) -> GroupId {
         GroupId(place(table, self.groups.range(..GroupId::CONTROL).count()) as u64)
@@ -72,5 +74,10 @@ impl Survey {
 /// Returns the suffix that marks the name of a table that is set aside. A client cannot pick such a
 /// name by itself, because the suffix contains part of the table's random id.
 fn suffix(table: TableId) -> String {
-    format!(".recovered-{:08x}", table.0 >> 96)
+    format!("{SET_ASIDE}{:08x}", table.0 >> 96)
+}
+
+/// Returns the name that a table had before it was set aside, if its name is of that form.
+pub fn former_name(name: &str) -> Option<&str> {
+    name.rsplit_once(SET_ASIDE).map(|it| it.0)
 }

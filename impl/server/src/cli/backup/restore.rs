@@ -63,7 +63,7 @@ pub(super) struct Arguments {
     /// tables, a later manifest is damaged, or its `/kv` backup is degraded.
     #[arg(long)]
     allow_older: bool,
-    /// Leave out tags, TTL, the stream, deletion protection and point-in-time recovery.
+    /// Leave out the resource policy, tags, TTL, the stream, deletion protection and point-in-time recovery.
     #[arg(long)]
     no_settings: bool,
     #[command(flatten)]
