@@ -2,6 +2,8 @@
 //!
 //! Nearly all such reads get their item at the first attempt. Any other read is finished on the
 //! general path of [`super::read`].
+//!
+//! Each read has a query of its own. Sharing one between reads gains little, and slows a workload with writes by a sixth.
 
 use super::link::Link;
 use super::read::Unread;
