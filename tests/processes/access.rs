@@ -123,11 +123,14 @@ fn deleting_a_user_or_a_table_gives_nobody_access() {
     call(cluster, ann, "Scan", renamed).unwrap();
     assert!(is_denied(bob, "Scan", renamed));
 
-    let deny =
-        json!({"Statement": {"Effect": "Deny", "Action": "dynamodb:Scan", "Resource": TABLE}});
+    let actions = ["dynamodb:Scan", "dynamodb:CreateTableReplica"];
+    let resource = "arn:aws:dynamodb:*:*:table/salaries";
+    let deny = json!({"Statement": {"Effect": "Deny", "Action": actions, "Resource": resource}});
     std::fs::write(cluster.path("deny"), deny.to_string()).unwrap();
     for line in ["put-policy deny deny", "attach ann deny"] {
         access(cluster, line);
     }
     assert!(is_denied(ann, "Scan", renamed));
+    let updates = json!([{"Create": {"RegionName": "eu-west-1"}}]);
+    assert!(is_denied(ann, "UpdateTable", &json!({"TableName": aside, "ReplicaUpdates": updates})));
 }

@@ -189,16 +189,20 @@ impl<'a> Case<'a> {
         let Resource::Table(name, _) = &self.need.resource else { return None };
         let former = former_name(name.as_str())?;
         let arn = arn.replacen(&format!(":table/{name}"), &format!(":table/{former}"), 1);
-        let question = self.question(&arn, context);
+        self.denier(&arn, context)
+    }
+
+    fn denier(&self, arn: &str, context: &dyn Context) -> Option<Source<'a>> {
+        let question = self.question(arn, context);
         self.policies().find(|it| it.1.effect(&question) == Some(Effect::Deny)).map(|it| it.0)
     }
 
     /// Fails only if a policy denies the need explicitly.
     pub(super) fn check_denials(&self) -> Result<(), ApiError> {
         let arn = self.arn();
-        let question = self.question(&arn, self);
-        let is_denied = self.policies().any(|it| it.1.effect(&question) == Some(Effect::Deny));
-        let is_undecided = question.budget.is_spent() || self.scanned.lacks_time.get();
+        let is_denied =
+            self.denier(&arn, self).or_else(|| self.denier_of_former_name(&arn, self)).is_some();
+        let is_undecided = self.request.budget.is_spent() || self.scanned.lacks_time.get();
         if is_denied || is_undecided { self.decide(self) } else { Ok(()) }
     }
 
