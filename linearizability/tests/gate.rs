@@ -11,7 +11,7 @@ use crate::jepsen_files::{run, run_on};
 use crate::random::Random;
 
 #[track_caller]
-fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
+pub(crate) fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
     assert!(
         found == code && printed.contains(says),
         "expected {code} and {says:?}: {found} {printed}"

@@ -13,6 +13,7 @@ mod gate;
 mod initial_values;
 mod jepsen_detection;
 mod jepsen_files;
+mod logs;
 mod mutants;
 mod own_models;
 mod pairs;

@@ -133,6 +133,12 @@ impl Datum {
         if let Self::Vector(members) = self { Some(members) } else { None }
     }
 
+    /// Returns the entry of a map whose key is this word.
+    pub(crate) fn get(&self, name: &str) -> Option<&Self> {
+        let Self::Map(entries) = self else { return None };
+        entries.iter().find(|(key, _)| key.word() == Some(name)).map(|(_, value)| value)
+    }
+
     /// Returns the value if it is a non-negative integer.
     #[must_use]
     pub fn whole(&self) -> Option<u64> {

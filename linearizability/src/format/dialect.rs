@@ -62,7 +62,7 @@ pub(crate) fn key_or_only(record: &Record, names: &mut Names) -> Result<Token, P
 }
 
 /// Returns the token of a required field that must not be null.
-pub(super) fn token(
+pub(crate) fn token(
     record: &Record,
     field: &'static str,
     names: &mut Names,
@@ -99,7 +99,7 @@ pub(super) fn not_failed(record: &Record) -> Result<(), Problem> {
 
 /// Checks that, if a completion repeats the operation's value, it matches the value of the
 /// invocation.
-pub(super) fn same_value(
+pub(crate) fn same_value(
     record: &Record,
     asked: Token,
     line: usize,

@@ -17,6 +17,7 @@ mod intermediate_oracle;
 mod isolation_oracle;
 mod key_value_oracle;
 mod levels;
+mod log_oracle;
 mod objects_oracle;
 mod oracle;
 mod quick;

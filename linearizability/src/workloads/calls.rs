@@ -14,7 +14,7 @@ use crate::token::{Names, Token};
 
 /// The maximum number of elements, and of characters, that a description shows of a value.
 const LISTED_MAX: usize = 40;
-const WIDTH_MAX: usize = 160;
+pub(super) const WIDTH_MAX: usize = 160;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -160,60 +160,19 @@ impl Workload {
         self,
         source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
     ) -> Result<Document<Call>, FormatError> {
-        let mut document =
-            Document { operations: Vec::new(), names: Names::default(), faults: Vec::new() };
-        let mut open: FxHashMap<u64, Option<usize>> = FxHashMap::default();
-        let (mut is_jepsen, mut now) = (None, 0);
-        source(&mut |line, entry| {
-            let Document { operations, names, faults } = &mut document;
-            let record = match entry {
-                Entry::Event(record) => record,
-                Entry::Fault(fault) => {
-                    faults.push(fault);
-                    return Ok(());
-                }
-            };
-            let is_jepsen = *is_jepsen.get_or_insert_with(|| jepsen::is_marked(&record));
-            let Record { process, kind, time, .. } = record;
-            let before = std::mem::replace(&mut now, time);
-            if time < before {
-                return Err(EventError::ClockGoesBack { time, before }.into());
-            }
-            let mut begin = |invoked| {
-                let action = self.call(&record, names)?;
-                operations.push(Operation {
-                    process,
-                    action,
-                    invoked,
-                    returned: None,
-                    index: line,
-                });
-                Ok::<_, Problem>(operations.len() - 1)
-            };
-            let at = match (kind, open.get_mut(&process).map(Option::take)) {
-                (Kind::Invoke, Some(Some(at))) => {
-                    return Err(EventError::TwoOpen { process, open: operations[at].index }.into());
-                }
-                (Kind::Invoke, _) => {
-                    open.insert(process, Some(begin(time)?));
-                    return Ok(());
-                }
-                (_, Some(Some(at))) => at,
-                (_, None) if is_jepsen => begin(0)?,
-                (_, _) => return Err(EventError::ReturnWithoutInvoke { process }.into()),
-            };
-            let Operation { action, returned, .. } = &mut operations[at];
-            action.failed = kind == Kind::Fail;
-            if kind == Kind::Ok {
-                *returned = Some(time);
-                action.is_final |= is_final(&record);
+        let complete = |it: &mut Operation<Call>, record: &Record, names: &mut Names| {
+            let Operation { action, returned, .. } = it;
+            action.failed = record.kind == Kind::Fail;
+            if record.kind == Kind::Ok {
+                *returned = Some(record.time);
+                action.is_final |= is_final(record);
                 if action.role == Role::Read {
-                    action.value = action.shape.read(&record, names)?;
+                    action.value = action.shape.read(record, names)?;
                 }
             }
             Ok(())
-        })?;
-        if document.operations.is_empty() { Err(Problem::Empty.at(1)) } else { Ok(document) }
+        };
+        operations(source, |record, names| self.call(record, names), complete)
     }
 
     fn call(self, record: &Record, names: &mut Names) -> Result<Call, Problem> {
@@ -229,6 +188,84 @@ impl Workload {
         let key =
             record.key.as_ref().and_then(|key| key.any_token(names)).unwrap_or(Token::from(0));
         Ok(Call { key, f, role, value, failed: false, is_final: is_final(record), shape })
+    }
+}
+
+/// Pairs invocations with their completions, and keeps the operations that failed. `begin` reads an
+/// operation's first event, and `complete` adds its completion.
+pub(super) fn operations<A>(
+    source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
+    begin: impl Fn(&Record, &mut Names) -> Result<A, Problem>,
+    complete: impl Fn(&mut Operation<A>, &Record, &mut Names) -> Result<(), Problem>,
+) -> Result<Document<A>, FormatError> {
+    let mut document =
+        Document { operations: Vec::new(), names: Names::default(), faults: Vec::new() };
+    let mut open: FxHashMap<u64, Option<usize>> = FxHashMap::default();
+    let (mut is_jepsen, mut now) = (None, 0);
+    source(&mut |line, entry| {
+        let Document { operations, names, faults } = &mut document;
+        let record = match entry {
+            Entry::Event(record) => record,
+            Entry::Fault(fault) => {
+                faults.push(fault);
+                return Ok(());
+            }
+        };
+        let is_jepsen = *is_jepsen.get_or_insert_with(|| jepsen::is_marked(&record));
+        let Record { process, kind, time, .. } = record;
+        let before = std::mem::replace(&mut now, time);
+        if time < before {
+            return Err(EventError::ClockGoesBack { time, before }.into());
+        }
+        let mut begin = |invoked| {
+            let action = begin(&record, names)?;
+            operations.push(Operation { process, action, invoked, returned: None, index: line });
+            Ok::<_, Problem>(operations.len() - 1)
+        };
+        let at = match (kind, open.get_mut(&process).map(Option::take)) {
+            (Kind::Invoke, Some(Some(at))) => {
+                return Err(EventError::TwoOpen { process, open: operations[at].index }.into());
+            }
+            (Kind::Invoke, _) => {
+                open.insert(process, Some(begin(time)?));
+                return Ok(());
+            }
+            (_, Some(Some(at))) => at,
+            (_, None) if is_jepsen => begin(0)?,
+            (_, _) => return Err(EventError::ReturnWithoutInvoke { process }.into()),
+        };
+        complete(&mut operations[at], &record, names)
+    })?;
+    if document.operations.is_empty() { Err(Problem::Empty.at(1)) } else { Ok(document) }
+}
+
+/// Checks that, if a completion repeats the name or the key of its operation, they are those of the
+/// invocation on `line`. `token` reads a key.
+pub(super) fn same_operation(
+    record: &Record,
+    f: &str,
+    key: Option<Token>,
+    token: fn(&Datum, &mut Names) -> Option<Token>,
+    line: usize,
+    names: &mut Names,
+) -> Result<(), Problem> {
+    if let Some(found) = record.f.as_ref().filter(|it| *it != f) {
+        let (found, invoked) = (found.clone(), f.to_owned());
+        return Err(Problem::Mismatch { field: "f", found, line, invoked });
+    }
+    if let Some(found) = record.key.as_ref().filter(|it| token(it, names) != key) {
+        let invoked = key.map_or("none".to_owned(), |it| names.show(it).to_string());
+        return Err(Problem::Mismatch { field: "key", found: found.to_string(), line, invoked });
+    }
+    Ok(())
+}
+
+/// Reads a field that is true or false. It is false if it is missing or nil.
+pub(super) fn flag(record: &Record, field: &'static str) -> Result<bool, Problem> {
+    match record.field(field) {
+        None | Some(Datum::Nil) => Ok(false),
+        Some(Datum::Bool(truth)) => Ok(*truth),
+        Some(_) => Err(record.wrong(field, "true or false")),
     }
 }
 
@@ -276,9 +313,8 @@ impl Shape {
                 let pair = |(account, value)| Some((Token::Number(account), balance(value)?));
                 Value::Pairs((0..).zip(balances).map(pair).collect::<Option<_>>()?)
             }
-            (Self::Transfer, Datum::Map(entries)) => {
-                let field =
-                    |name| Some(&entries.iter().find(|(key, _)| key.word() == Some(name))?.1);
+            (Self::Transfer, Datum::Map(_)) => {
+                let field = |name| value.get(name);
                 let (from, to) = (account(field("from")?, names)?, account(field("to")?, names)?);
                 Value::Transfer(from, to, integer(field("amount")?)?)
             }

@@ -8,6 +8,7 @@ mod bank;
 mod calls;
 mod counter;
 mod history;
+pub mod log;
 mod set;
 mod small;
 
@@ -78,26 +79,61 @@ struct Findings<'a> {
     names: &'a Names,
     /// The value with which every counter or register starts.
     initial: Option<Token>,
-    /// The first violation of each kind. Each entry holds the kind, the positions of the operations
-    /// with the failing one last, and a description.
-    first: Vec<(&'static str, Vec<usize>, String)>,
+    /// The first violation of each kind. Each entry holds the kind, the key, the positions of the
+    /// operations with the failing one last, and a description.
+    first: Vec<(&'static str, Token, Vec<usize>, String)>,
     counts: BTreeMap<&'static str, usize>,
     undecided: Option<String>,
     notes: Vec<String>,
 }
 
-impl Findings<'_> {
+impl<'a> Findings<'a> {
+    fn new(names: &'a Names, initial: Option<Token>) -> Self {
+        let (first, counts, notes) = (Vec::new(), BTreeMap::new(), Vec::new());
+        Self { names, initial, first, counts, undecided: None, notes }
+    }
+
     fn violation(
         &mut self,
         kind: &'static str,
         at: &[Placed<'_>],
         words: impl FnOnce(&Names) -> String,
     ) {
+        let positions: Vec<usize> = at.iter().map(|(at, _)| *at).collect();
+        self.violation_on(at[at.len() - 1].1.action.key, kind, &positions, words);
+    }
+
+    fn violation_on(
+        &mut self,
+        key: Token,
+        kind: &'static str,
+        positions: &[usize],
+        words: impl FnOnce(&Names) -> String,
+    ) {
         let count = self.counts.entry(kind).or_default();
         *count += 1;
         if *count == 1 {
-            self.first.push((kind, at.iter().map(|(at, _)| *at).collect(), words(self.names)));
+            self.first.push((kind, key, positions.to_vec(), words(self.names)));
         }
+    }
+
+    /// Makes the report of a check that began at `start`. `counts` holds the number of operations, and
+    /// how many of them have an unknown outcome.
+    fn report<A>(
+        mut self,
+        document: &Document<A>,
+        counts: (usize, usize),
+        start: Instant,
+        words: fn(&Operation<A>, &Names) -> String,
+    ) -> Report {
+        let elapsed = start.elapsed();
+        let finding = match (self.first.is_empty(), self.undecided.take()) {
+            (false, _) => illegal(document, &self, words),
+            (true, Some(reason)) => Finding::Undecided { reason },
+            (true, None) => Finding::Legal(Vec::new()),
+        };
+        let report = Report::new(finding, counts, elapsed);
+        Report { violations: self.counts, notes: self.notes, ..report }
     }
 
     fn undecided(&mut self, reason: &str) {
@@ -148,14 +184,7 @@ pub fn judge(
     for (at, operation) in history.iter().enumerate() {
         keys.entry(operation.action.key).or_insert(Key(Vec::new())).0.push((at, operation));
     }
-    let mut findings = Findings {
-        names: &document.names,
-        initial,
-        first: Vec::new(),
-        counts: BTreeMap::new(),
-        undecided: None,
-        notes: Vec::new(),
-    };
+    let mut findings = Findings::new(&document.names, initial);
     for key in keys.values() {
         let findings = &mut findings;
         match workload {
@@ -176,32 +205,29 @@ pub fn judge(
     if keys.values().all(|key| key.acknowledged(Role::Read).next().is_none()) {
         findings.undecided("no read succeeded, so there was nothing to check");
     }
-    let elapsed = start.elapsed();
-    let finding = match (findings.first.is_empty(), findings.undecided.take()) {
-        (false, _) => illegal(document, &findings),
-        (true, Some(reason)) => Finding::Undecided { reason },
-        (true, None) => Finding::Legal(Vec::new()),
-    };
     let operations = history.iter().filter(|it| !it.action.failed);
     let unknown = operations.clone().filter(|it| !it.is_known()).count();
-    let report = Report::new(finding, (operations.count(), unknown), elapsed);
-    Report { violations: findings.counts, notes: findings.notes, ..report }
+    findings.report(document, (operations.count(), unknown), start, Call::words)
 }
 
-fn illegal(document: &Document<Call>, findings: &Findings<'_>) -> Finding {
-    let (kind, involved, sentence) = &findings.first[0];
+fn illegal<A>(
+    document: &Document<A>,
+    findings: &Findings<'_>,
+    words: fn(&Operation<A>, &Names) -> String,
+) -> Finding {
+    let (kind, key, involved, sentence) = &findings.first[0];
     let failing = involved[involved.len() - 1];
-    let key = document.names.show(document.operations[failing].action.key).to_string();
+    let key = document.names.show(*key).to_string();
     let mut positions = involved.clone();
     positions.sort_unstable();
     positions.dedup();
     let describe = |at: &usize| {
-        let it @ &Operation { process, invoked, returned, index, .. } = &document.operations[*at];
-        Operation { process, action: Call::words(it, &document.names), invoked, returned, index }
+        let it = &document.operations[*at];
+        it.with_action(words(it, &document.names))
     };
     let part: Vec<_> = positions.iter().map(describe).collect();
     let mut prose = format!("{sentence}.\n");
-    for (kind, _, sentence) in &findings.first[1..] {
+    for (kind, _, _, sentence) in &findings.first[1..] {
         let _ = writeln!(prose, "Also {kind}: {sentence}.");
     }
     let counts: Vec<_> =

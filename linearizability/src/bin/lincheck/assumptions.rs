@@ -4,6 +4,7 @@
 use clap::{Args, ValueEnum};
 use lincheck::format::datum::Datum;
 use lincheck::format::edn;
+use lincheck::workloads::log::Rebalances;
 
 use crate::order::Order;
 use crate::pairs::Pairs;
@@ -31,6 +32,9 @@ pub(crate) struct Assumptions {
     /// Who may release a mutex [default: both are checked in Jepsen histories, else holder]
     #[arg(long, value_enum, value_name = "WHO")]
     pub(crate) release: Option<Release>,
+    /// When a subscribed consumer of a log may be moved [default: both are checked]
+    #[arg(long, value_enum, value_name = "WHEN")]
+    pub(crate) rebalances: Option<Rebalances>,
     /// The total of a bank's accounts [default: the total that most reads have]
     #[arg(long, value_name = "AMOUNT", alias = "total-amount", allow_negative_numbers = true)]
     pub(crate) total: Option<i64>,

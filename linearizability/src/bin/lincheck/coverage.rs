@@ -51,6 +51,8 @@ pub(crate) struct Coverage {
     /// Whether the model is a user's program. The meaning of the operations is then unknown, so
     /// each may both read and write.
     is_opaque: bool,
+    /// Whether the model is `log`, whose own check demands that every record is polled.
+    is_log: bool,
     is_jepsen: bool,
     /// The processes whose open read has no key. In a Jepsen history that matters only if the read succeeds.
     keyless_reads: HashSet<u64>,
@@ -70,10 +72,14 @@ pub(crate) enum Gap {
 
 impl Coverage {
     pub(crate) fn of(model: ModelName, is_jepsen: bool) -> Self {
-        Self { is_opaque: model == ModelName::Program, is_jepsen, ..Self::default() }
+        let (is_opaque, is_log) = (model == ModelName::Program, model == ModelName::Log);
+        Self { is_opaque, is_log, is_jepsen, ..Self::default() }
     }
 
     pub(crate) fn observe(&mut self, record: &Record) {
+        if self.is_log {
+            return;
+        }
         let f = record.f.as_deref();
         if record.kind == Kind::Invoke {
             let may_lack_key = self.is_jepsen && matches!(f, Some("read" | "get"));
@@ -124,6 +130,9 @@ impl Coverage {
     }
 
     pub(crate) fn gap(&self) -> Option<Gap> {
+        if self.is_log {
+            return None;
+        }
         if !self.has_succeeded {
             return Some(Gap::Fatal("no operation succeeded, so nothing was shown".to_owned()));
         }

@@ -41,6 +41,8 @@ enum Trait {
     /// One key has several successful reads, or an add that completed after a read was invoked.
     ReadThroughout,
     FinalReads,
+    /// A transaction sends or polls.
+    LogSteps,
     /// The same value is added to one key twice, which fits a counter but not a set.
     RepeatedAdds,
     /// The first event says that the times order the events.
@@ -146,6 +148,10 @@ impl Sample {
             self.read.extend((f == Some("read")).then_some(key));
         }
         let Some(value) = record.value.as_ref().filter(|it| **it != Datum::Nil) else { return };
+        if f == Some("txn") {
+            let first = value.members().and_then(|it| it.first()?.members()?.first()?.word());
+            self.note(Trait::LogSteps, matches!(first, Some("send" | "poll")));
+        }
         // In lincheck's own formats a register may hold any array.
         let is_plain = !self.is_jepsen() && matches!(f, Some("put" | "get" | "put_if"));
         if !is_plain && jepsen::is_transaction(value) && self.add_steps(record, value) {
@@ -224,6 +230,9 @@ impl Sample {
     pub(crate) fn model(&self) -> Result<ModelName, String> {
         if self.events == 0 {
             return Err(Problem::Empty.to_string());
+        }
+        if self.is(Trait::LogSteps) || self.has("send") || self.has("poll") {
+            return Ok(ModelName::Log);
         }
         if self.is(Trait::Steps) || self.has("txn") {
             return Ok(self.transactions());

@@ -54,6 +54,9 @@ pub(crate) enum ModelName {
     Comments,
     /// Identifiers: generate
     UniqueIds,
+    /// Logs and streams: send, poll, txn, assign, subscribe, watch, commit
+    #[value(alias = "kafka")]
+    Log,
     /// Your own object, described by --model-program
     Program,
 }
@@ -79,6 +82,7 @@ impl ModelName {
             | Self::Bank
             | Self::LongFork
             | Self::Comments
+            | Self::Log
             | Self::UniqueIds => LevelName::Invariant,
             Self::Register
             | Self::CasRegister
@@ -118,6 +122,7 @@ impl ModelName {
                 | Self::TotalQueue
                 | Self::Siblings
                 | Self::Comments
+                | Self::Log
                 | Self::UniqueIds => false,
             }
     }

@@ -119,6 +119,12 @@ impl Evidence {
             return Some(Pairs::Values);
         }
         let f = record.f.as_deref().unwrap_or_default();
+        let step = record.value.as_ref().and_then(|it| it.members()?.first()?.members()?.first());
+        let is_of_log = matches!(f, "assign" | "subscribe" | "send" | "poll")
+            || f == "txn" && matches!(step.and_then(Datum::word), Some("send" | "poll"));
+        if is_of_log && !self.is_opaque {
+            return Some(Pairs::Values);
+        }
         let is_read = matches!(f, "read" | "get") && record.key.is_none();
         if record.kind == Kind::Invoke && is_read && record.value == Some(Datum::Nil) {
             self.has_bare_read = true;

@@ -417,6 +417,7 @@ impl Asked<'_> {
             ModelName::Siblings => self.siblings(),
             ModelName::Program => self.program(),
             ModelName::Bank => self.bank(),
+            ModelName::Log => self.log(),
             ModelName::Comments => self.workload(Workload::Comments),
             ModelName::UniqueIds => self.workload(Workload::UniqueIds),
         }

@@ -3,6 +3,7 @@
 use lincheck::Report;
 use lincheck::format::Document;
 use lincheck::models::bank::{Bank, BankFormatter};
+use lincheck::workloads::log::{self, LogCall};
 use lincheck::workloads::{self, Call, Workload, bank_history};
 
 use super::{Asked, Judged, Refusal};
@@ -21,6 +22,16 @@ impl Asked<'_> {
         self.with_page(report, document, |it| {
             (names.show(it.action.key()).to_string(), Call::words(it, names))
         })
+    }
+
+    pub(super) fn log(&self) -> Result<Judged, Refusal> {
+        let document = self.have_read(log::read(|each| self.entries(each))?);
+        let (report, names) =
+            (log::judge(&document, self.options.assumptions.rebalances), &document.names);
+        Ok(self.with_page(report, &document, |it| {
+            let key = it.action.key().map_or_default(|key| names.show(key).to_string());
+            (key, LogCall::words(it, names))
+        }))
     }
 
     pub(super) fn bank(&self) -> Result<Judged, Refusal> {
