@@ -92,6 +92,13 @@ impl fmt::Display for Shown<'_> {
             Token::Text(_) => match self.names.text(self.token).unwrap_or("(nameless)") {
                 // Quote a numeric text, so that the text "7" is not mistaken for the number 7.
                 text if text.parse::<i64>().is_ok() => write!(formatter, "{text:?}"),
+                // Quote a text that would look like another value of the history.
+                text if self.names.notations.contains_key(text)
+                    && self.names.indexes.get(text).map(|it| Token::Text(*it))
+                        == Some(self.token) =>
+                {
+                    write!(formatter, "{text:?}")
+                }
                 // Escape control characters and quote outer white space, so that corrupt bytes are
                 // visible and cannot affect a terminal.
                 text if text.contains(char::is_control) || text.trim() != text => {

@@ -261,7 +261,7 @@ fn an_answer_that_means_nothing_to_the_model_is_refused() {
         (
             "queue",
             asked("enqueue", "1") + r#","failed":true}"#,
-            "line 2: failed is true; expected no refusal of this operation",
+            "line 2: failed is true; expected no refusal of this operation; the type fail says that it had no effect",
         ),
         (
             "kv",

@@ -108,7 +108,7 @@ fn notations(events: &[(usize, &str, String, Value)]) -> Vec<Vec<u8>> {
         let event = format!("{process}\t:{kind}\t:{f}\t{notation}");
         let _ = writeln!(
             records,
-            "#jepsen.history.Op{{:index {index}, :time {time}, :type :{kind}, :process {process}, :f :{f}, :value {notation}, :node #object[Node 0x1 \"n1\"], :sign \\}}, :late ##Inf}}"
+            "#jepsen.history.Op{{:index {index}, :time {time}, :type :{kind}, :process {process}, :f :{f}, :value {notation}, :node #object[Node 0x1 \"n1\"], :note \\}}, :latency ##Inf}}"
         );
         let _ = writeln!(text, "{event}");
         let _ = writeln!(
@@ -157,7 +157,7 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
         ("set-full", "add 1 =|add 2 =|read null [1,2]|read null ?", "[1,2]", "[1]"),
         ("set-full", "broadcast 1 =|broadcast 2 =|read null ?", "[1,2]", "[1]"),
         ("queue", "enqueue 1 =|enqueue 2 =|dequeue null ?", "1", "3"),
-        ("total-queue", "enqueue 1 =|enqueue 2 =|dequeue null 2|drain null ?", "[1]", "[]"),
+        ("total-queue", "enqueue 1 =|enqueue 2 =|dequeue null 1|drain null ?", "[2]", "[]"),
         ("unique-ids", "generate null [1,1]|generate null ?", "[1,2]", "[1,1]"),
         ("comments", "write 1 =|write 2 =|read null ?", "[1]", "[2]"),
         (
@@ -336,7 +336,7 @@ fn an_unreadable_file_is_reported_with_its_cause() {
         (b"[{\"type\":\"invoke\",\"f\":\"read\"},\n{\"type\":", "line 2: JSON ends in the middle"),
         (b"x\t:invoke\t:read\tnil\n0\t:ok\t:read\t1\n", "line 1: process is x"),
         (b"{:valid? true, :stats {:count 3}}", "results.edn"),
-        (b"{:process 0, :type :invoke, :f :poll}", "no model has the operations poll"),
+        (b"{:process 0, :type :invoke, :f :peek}", "no model has the operations peek"),
     ];
     for (content, cause) in cases {
         let (code, printed) = run_on(&["check"], content);

@@ -20,7 +20,8 @@ fn edn(operations: &str) -> String {
         };
         let (value, result) = rest.split_once(" > ").unwrap_or((rest, rest));
         for (kind, value) in [("invoke", value), (outcome, result)] {
-            writeln!(text, "{{:process {process}, :type :{kind}, :f :{f}, :value {value}}}").unwrap();
+            writeln!(text, "{{:process {process}, :type :{kind}, :f :{f}, :value {value}}}")
+                .unwrap();
         }
     }
     text
@@ -32,7 +33,11 @@ fn histories_of_the_kafka_workload_get_their_verdicts() {
     let (first, last, none) = (poll("[0 1]"), poll("[3 3]"), "1 ok poll [[:poll]] > [[:poll {}]]");
     let rewind = "1 ok assign [0] :seek-to-beginning? true";
     let cases = [
-        ("SENT | 1 info crash nil | 2 ok debug-topic-partitions [0] > {0 {}} | ALL".to_owned(), 0, "log"),
+        (
+            "SENT | 1 info crash nil | 2 ok debug-topic-partitions [0] > {0 {}} | ALL".to_owned(),
+            0,
+            "log",
+        ),
         (format!("SENT | {last}"), 1, "lost-write"),
         (format!("SENT | {first}"), 3, "nobody polled 2 of the acknowledged"),
         (format!("SENT | {rewind} | {first} | {none}"), 1, "unseen"),
@@ -48,7 +53,9 @@ fn histories_of_the_kafka_workload_get_their_verdicts() {
         (format!("SENT | ALL | {first} | 1 fail poll [[:poll]] | {last}"), 1, "poll-skip"),
         (format!("SENT | ALL | 1 ok subscribe [0] | {last} | {first}"), 3, "--rebalances"),
         (
-            format!("SENT | ALL | 1 ok subscribe [0] | {last} | {first} :rebalance-log [{{:keys [0]}}]"),
+            format!(
+                "SENT | ALL | 1 ok subscribe [0] | {last} | {first} :rebalance-log [{{:keys [0]}}]"
+            ),
             0,
             "legal",
         ),
@@ -58,8 +65,16 @@ fn histories_of_the_kafka_workload_get_their_verdicts() {
         (format!("SENT | ALL | 0 fail send [[:send 0 4]] | {}", poll("[4 4]")), 1, "aborted-read"),
         (format!("SENT | ALL | 0 info send [[:send 0 4]] | {}", poll("[4 4]")), 0, "legal"),
         (format!("SENT | ALL | {} | 0 info send [[:send 0 4]]", poll("[4 4]")), 1, "future-read"),
-        (format!("SENT | ALL | 2 info send [[:send 0 4]] | {}", poll("[3 4]")), 1, "inconsistent-offsets"),
-        ("SENT | ALL | 2 ok send [[:send 0 4]] > [[:send 0 [1 4]]]".to_owned(), 1, "nonmonotonic-send"),
+        (
+            format!("SENT | ALL | 2 info send [[:send 0 4]] | {}", poll("[3 4]")),
+            1,
+            "inconsistent-offsets",
+        ),
+        (
+            "SENT | ALL | 2 ok send [[:send 0 4]] > [[:send 0 [1 4]]]".to_owned(),
+            1,
+            "nonmonotonic-send",
+        ),
         (
             "0 ok txn [[:send 0 1] [:poll]] > [[:send 0 [0 1]] [:poll {0 [[0 1]]}]]".to_owned(),
             1,
@@ -100,9 +115,17 @@ fn watches_and_committed_offsets_get_their_verdicts() {
         (r#""watch","value":2>|"poll">,"value":[[1,7]]"#, 1, "nonmonotonic-poll"),
         (r#""poll","value":0>,"value":[[1,7]],"final?":true"#, 1, "lost-write"),
         (r#""committed">,"value":null|"commit","value":2>|"committed">,"value":2"#, 0, "legal"),
-        (r#""commit","value":1>|"commit","value":2>|"committed">,"value":1"#, 1, "nonmonotonic-commit"),
+        (
+            r#""commit","value":1>|"commit","value":2>|"committed">,"value":1"#,
+            1,
+            "nonmonotonic-commit",
+        ),
         (r#""commit","value":1>|"committed">,"value":null"#, 1, "nonmonotonic-commit"),
-        (r#""commit","value":1,"group":"a">|"committed","group":"b">,"value":1"#, 1, "garbage-commit"),
+        (
+            r#""commit","value":1,"group":"a">|"committed","group":"b">,"value":1"#,
+            1,
+            "garbage-commit",
+        ),
     ];
     for (operations, code, says) in cases {
         let mut history = String::new();

@@ -132,10 +132,12 @@ fn a_program_that_prints_a_surplus_line_gives_no_verdict() {
 }
 
 #[test]
-fn a_pass_counts_the_reads_of_absence_that_it_ignored() {
-    let history = ["0 delete x null null", "0 put x 1 1", "0 get x null null", "0 get y null null"];
-    for level in ["causal", "causal-plus", "session"] {
-        assert_check(&["--level", level], &history, 0, "ignored 1 read of an absent key");
+fn a_read_of_a_deleted_key_is_judged() {
+    let stale = ["0 delete x null null", "0 put x 1 1", "0 get x null null"];
+    let concurrent = ["1 delete x null null", "0 put x 1 1", "0 get x null null"];
+    for level in ["causal", "causal-plus", "session", "read-your-writes"] {
+        assert_check(&["--level", level], &stale, 1, "no write can be the one that get -> absent");
+        assert_check(&["--level", level], &concurrent, 0, "legal");
     }
 }
 

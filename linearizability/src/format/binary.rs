@@ -34,6 +34,9 @@
 //! | 4, 5, 6 | text, keyword, other | text |
 //! | 7 | vector | number of members, members |
 //! | 8 | map | number of entries, keys and values in turn |
+//!
+//! An EDN value with a tag is a map with one entry, whose key is the *other* value `# TAG`. A set is a
+//! vector with an empty tag.
 
 use super::datum::Datum;
 use super::record::{Entry, Kind, Record};
@@ -49,6 +52,9 @@ pub(crate) const VERSION: u8 = 1;
 const FAULT_BEGINS: u8 = 4;
 const FAULT_ENDS: u8 = 5;
 const END: u8 = 7;
+
+/// What precedes an EDN tag. No EDN literal starts like this.
+const TAG: &str = "# ";
 
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 64;
@@ -232,7 +238,15 @@ impl<'a> Source<'a> {
                 for _ in 0..self.number("how many entries")? {
                     entries.push((self.datum(depth + 1)?, self.datum(depth + 1)?));
                 }
-                Datum::Map(entries)
+                match &mut entries[..] {
+                    [(Datum::Other(key), value)] if let Some(tag) = key.strip_prefix(TAG) => {
+                        Datum::Tagged(Box::new((
+                            tag.to_owned(),
+                            std::mem::replace(value, Datum::Nil),
+                        )))
+                    }
+                    _ => Datum::Map(entries),
+                }
             }
             _ => {
                 self.at -= 1;
@@ -368,6 +382,11 @@ impl Writer {
                 for member in members {
                     self.datum(member);
                 }
+            }
+            Datum::Tagged(tagged) => {
+                self.bytes.extend([8, 1]);
+                self.datum(&Datum::Other(format!("{TAG}{}", tagged.0)));
+                self.datum(&tagged.1);
             }
             Datum::Map(entries) => {
                 self.bytes.push(8);

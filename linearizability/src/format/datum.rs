@@ -19,13 +19,15 @@ pub enum Datum {
     Text(String),
     /// A keyword such as `:read`, stored without the colon. JSON has no keywords.
     Keyword(String),
-    /// A vector such as `[1, 0]`. EDN sets and lists are also read as vectors.
+    /// A vector such as `[1, 0]`, or an EDN list, which equals a vector.
     Vector(Vec<Datum>),
     /// A map such as `{"equals": 7}`, with its entries in file order.
     Map(Vec<(Datum, Datum)>),
     /// Any other literal, such as `1.5` or a symbol, kept as text. The checker does no arithmetic
     /// on such values.
     Other(String),
+    /// An EDN value with a tag, such as `#uuid "1"`. A set is a sorted vector with an empty tag.
+    Tagged(Box<(String, Datum)>),
 }
 
 impl Datum {
@@ -36,11 +38,13 @@ impl Datum {
     }
 
     /// The value as JSON, with every digit of its numbers and with the entries of every map sorted.
-    pub(crate) fn to_json(&self) -> String {
+    #[must_use]
+    pub fn to_json(&self) -> String {
         match self {
             Self::Other(text) if matches!(Self::of_json(text), Some(Self::Other(_))) => {
                 text.clone()
             }
+            Self::Tagged(tagged) => tagged.1.to_json(),
             Self::Vector(members) => {
                 format!("[{}]", members.iter().map(Self::to_json).collect::<Vec<_>>().join(","))
             }
@@ -61,20 +65,16 @@ impl Datum {
         }
     }
 
+    /// Returns the value that a history in JSON has in place of this one.
+    #[must_use]
+    pub fn as_json_has_it(self) -> Self {
+        Self::of_json(&self.to_json()).unwrap_or(self)
+    }
+
     /// Formats the value for use as the key of a JSON object.
     fn field_name(&self) -> String {
         let word = if let Self::Text(word) = self { Some(word.as_str()) } else { self.word() };
         word.map_or_else(|| self.to_string(), str::to_owned)
-    }
-
-    /// Returns the token of a number, a text or a keyword, and `None` for any other value.
-    pub(crate) fn token(&self, names: &mut Names) -> Option<Token> {
-        match self {
-            Self::Number(number) => Some(Token::from(*number)),
-            Self::Text(text) => Some(names.token(text)),
-            Self::Keyword(word) => Some(names.token(&format!(":{word}"))),
-            Self::Nil | Self::Bool(_) | Self::Vector(_) | Self::Map(_) | Self::Other(_) => None,
-        }
     }
 
     /// Returns the token of any value except nil. The order of a map's entries does not affect the
@@ -82,18 +82,26 @@ impl Datum {
     pub fn any_token(&self, names: &mut Names) -> Option<Token> {
         match self {
             Self::Bool(_) | Self::Other(_) => Some(names.token_of_notation(format!("#{self}"))),
-            Self::Vector(_) | Self::Map(_) => Some(names.token_of_notation(self.notation())),
-            Self::Nil | Self::Number(_) | Self::Text(_) | Self::Keyword(_) => self.token(names),
+            Self::Keyword(_) | Self::Vector(_) | Self::Map(_) | Self::Tagged(_) => {
+                Some(names.token_of_notation(self.notation()))
+            }
+            Self::Number(number) => Some(Token::from(*number)),
+            Self::Text(text) => Some(names.token(text)),
+            Self::Nil => None,
         }
     }
 
     /// The value as text, with the entries of every map sorted.
-    pub(crate) fn notation(&self) -> String {
+    #[must_use]
+    pub fn notation(&self) -> String {
         if let Self::Vector(members) = self {
             return format!(
                 "[{}]",
                 members.iter().map(Self::notation).collect::<Vec<_>>().join(",")
             );
+        }
+        if let Self::Tagged(tagged) = self {
+            return with_tag(&tagged.0, &tagged.1.notation());
         }
         let Self::Map(entries) = self else { return self.to_string() };
         let entry =
@@ -123,6 +131,7 @@ impl Datum {
             | Self::Number(_)
             | Self::Vector(_)
             | Self::Map(_)
+            | Self::Tagged(_)
             | Self::Other(_) => None,
         }
     }
@@ -133,9 +142,21 @@ impl Datum {
         if let Self::Vector(members) = self { Some(members) } else { None }
     }
 
+    /// The members of a vector or of a set.
+    #[must_use]
+    pub fn elements(&self) -> Option<&[Self]> {
+        self.untagged().members()
+    }
+
+    /// Returns the value without its tag, and a set as a vector.
+    #[must_use]
+    pub fn untagged(&self) -> &Self {
+        if let Self::Tagged(tagged) = self { tagged.1.untagged() } else { self }
+    }
+
     /// Returns the entry of a map whose key is this word.
     pub(crate) fn get(&self, name: &str) -> Option<&Self> {
-        let Self::Map(entries) = self else { return None };
+        let Self::Map(entries) = self.untagged() else { return None };
         entries.iter().find(|(key, _)| key.word() == Some(name)).map(|(_, value)| value)
     }
 
@@ -143,6 +164,14 @@ impl Datum {
     #[must_use]
     pub fn whole(&self) -> Option<u64> {
         if let Self::Number(number) = self { u64::try_from(*number).ok() } else { None }
+    }
+}
+
+/// Adds a tag to the notation of a value.
+fn with_tag(tag: &str, value: &str) -> String {
+    match value.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
+        Some(members) if tag.is_empty() => format!("#{{{members}}}"),
+        _ => format!("#{tag} {value}"),
     }
 }
 
@@ -185,6 +214,7 @@ impl From<&Datum> for serde_json::Value {
                 }
                 _ => serde_json::json!({ "edn": text }),
             },
+            Datum::Tagged(tagged) => Self::from(&tagged.1),
             Datum::Keyword(word) => Self::from(format!(":{word}")),
             Datum::Vector(members) => members.iter().map(Self::from).collect(),
             Datum::Map(entries) => {
@@ -204,6 +234,9 @@ impl fmt::Display for Datum {
             Self::Text(text) => write!(formatter, "{text:?}"),
             Self::Keyword(word) => write!(formatter, ":{word}"),
             Self::Other(text) => formatter.write_str(text),
+            Self::Tagged(tagged) => {
+                formatter.write_str(&with_tag(&tagged.0, &tagged.1.to_string()))
+            }
             Self::Vector(members) => {
                 for (at, member) in members.iter().enumerate() {
                     write!(formatter, "{}{member}", if at == 0 { "[" } else { "," })?;

@@ -92,9 +92,10 @@ pub(super) fn failed(record: &Record) -> Result<bool, Problem> {
 }
 
 /// Checks that the completion of an unconditional operation does not report a failed condition.
-pub(super) fn not_failed(record: &Record) -> Result<(), Problem> {
+pub(crate) fn not_failed(record: &Record) -> Result<(), Problem> {
     let refused = failed(record)?;
-    if refused { Err(record.wrong("failed", "no refusal of this operation")) } else { Ok(()) }
+    let expected = "no refusal of this operation; the type fail says that it had no effect";
+    if refused { Err(record.wrong("failed", expected)) } else { Ok(()) }
 }
 
 /// Checks that, if a completion repeats the operation's value, it matches the value of the

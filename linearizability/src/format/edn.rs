@@ -1,5 +1,5 @@
 //! Parses the subset of EDN, Clojure's data notation, that histories use: nil, booleans, numbers,
-//! keywords, strings, vectors, lists, sets, maps and comments. Tags are skipped. Symbols,
+//! keywords, strings, vectors, lists, sets, maps and comments. Tags are kept. Symbols,
 //! characters and numbers other than 64-bit integers are kept verbatim.
 //!
 //! Source: the edn format, <https://github.com/edn-format/edn>.
@@ -27,6 +27,15 @@ pub fn parse(text: &str) -> Result<Datum, EdnError> {
     let value = parser.value()?;
     parser.skip_space();
     if parser.is_at_end() { Ok(value) } else { Err(parser.expected("the end of the value")) }
+}
+
+/// Returns the name of a key in a map of the form `#:namespace{..}`.
+fn qualified(namespace: &str, name: &str) -> String {
+    match name.strip_prefix("_/") {
+        Some(plain) => plain.to_owned(),
+        None if name.contains('/') => name.to_owned(),
+        None => format!("{namespace}/{name}"),
+    }
 }
 
 /// An EDN parser: a text and the current position in it.
@@ -126,8 +135,8 @@ impl<'a> Parser<'a> {
         self.nested(0)
     }
 
-    /// Reads the next value. If it is a map, tagged or not, calls `field` for each entry whose key is
-    /// a keyword or a string, and returns true.
+    /// Reads the next value. If it is a map, tagged or not, calls `field` for each entry, and
+    /// returns true.
     pub(super) fn fields(&mut self, mut field: impl FnMut(&str, Datum)) -> Result<bool, EdnError> {
         if self.rest().starts_with('#') && !self.rest().starts_with("#{") {
             self.word();
@@ -146,9 +155,7 @@ impl<'a> Parser<'a> {
                 field(name, self.value_of_key(0)?);
             } else {
                 let (key, value) = (self.nested(1)?, self.value_of_key(0)?);
-                if let Some(name) = key.word() {
-                    field(name, value);
-                }
+                field(&key.word().map_or_else(|| key.to_string(), str::to_owned), value);
             }
         }
     }
@@ -190,7 +197,7 @@ impl<'a> Parser<'a> {
     fn dispatch(&mut self, depth: usize) -> Result<Datum, EdnError> {
         let start = self.at - 1;
         if self.take('{') {
-            // Sort the members, so that equal sets become equal vectors.
+            // Sort the members, so that equal sets become equal values.
             let mut set = self.members('}', depth)?;
             if let Datum::Vector(members) = &mut set {
                 members.sort_by_cached_key(|member| {
@@ -201,14 +208,26 @@ impl<'a> Parser<'a> {
                     }
                 });
             }
-            return Ok(set);
+            return Ok(Datum::Tagged(Box::new((String::new(), set))));
         }
         if self.take('<') {
             // Old versions of Clojure print Java objects as `#<...>`.
             let end = self.rest().find('>').ok_or_else(|| self.expected("a closing >"))?;
             self.at += end + 1;
-        } else if !self.word().starts_with(['#', '\'']) {
-            return self.nested(depth + 1); // a tag: what follows is what it tags
+        } else if let tag = self.word()
+            && !tag.starts_with(['#', '\''])
+        {
+            return Ok(match (tag.strip_prefix(':'), self.nested(depth + 1)?) {
+                (Some(namespace), Datum::Map(mut entries)) => {
+                    for (key, _) in &mut entries {
+                        if let Datum::Keyword(name) = key {
+                            *name = qualified(namespace, name);
+                        }
+                    }
+                    Datum::Map(entries)
+                }
+                (_, value) => Datum::Tagged(Box::new((tag.to_owned(), value))),
+            });
         }
         Ok(Datum::Other(self.text[start..self.at].to_owned()))
     }

@@ -133,5 +133,5 @@ fn fields(event: &str, line: usize) -> Result<(Fields, bool), Problem> {
 
 fn is_abbreviated(value: &Datum) -> bool {
     matches!(value, Datum::Other(symbol) if symbol == "...")
-        || value.members().is_some_and(|members| members.iter().any(is_abbreviated))
+        || value.elements().is_some_and(|members| members.iter().any(is_abbreviated))
 }

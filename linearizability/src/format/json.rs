@@ -48,15 +48,15 @@ fn scan_into(mut scanner: Scanner<'_>, fields: &mut Fields) -> Option<usize> {
         // Match the common field names as fixed byte strings, which is faster than scanning for the
         // end of the name.
         if scanner.skips(b"\"f\":") {
-            fields.f = Some(scanner.operation()?);
+            fields.has_repeat |= fields.f.replace(scanner.operation()?).is_some();
         } else if scanner.skips(b"\"key\":") {
-            fields.key = Some(scanner.value(0)?);
+            fields.has_repeat |= fields.key.replace(scanner.value(0)?).is_some();
         } else if scanner.skips(b"\"process\":") {
-            fields.process = Some(scanner.value(0)?);
+            fields.has_repeat |= fields.process.replace(scanner.value(0)?).is_some();
         } else if scanner.skips(b"\"time\":") {
-            fields.time = Some(scanner.value(0)?);
+            fields.has_repeat |= fields.time.replace(scanner.value(0)?).is_some();
         } else if scanner.skips(b"\"value\":") {
-            fields.value = Some(scanner.value(0)?);
+            fields.has_repeat |= fields.value.replace(scanner.value(0)?).is_some();
         } else if scanner.skips(b"\"type\":") {
             scanner.kind(fields)?;
         } else {

@@ -31,12 +31,14 @@ pub mod dialect;
 pub mod cells;
 pub mod knossos;
 pub mod multi_register;
+mod nodes;
 pub mod objects;
 pub mod siblings;
 pub mod texts;
 
 pub use cells::Vocabulary;
 pub use dialect::{Dialect, read_with};
+pub use nodes::Nodes;
 
 use crate::history::{EventError, Operation};
 use crate::search::Shortage;
@@ -133,7 +135,7 @@ pub enum Problem {
     #[error("{0}")]
     Syntax(String),
     /// A field is missing or has the wrong type.
-    #[error("{field} is {found}; expected {expected}")]
+    #[error("{field} is {}; expected {expected}", quote(found))]
     Field {
         /// The name of the field.
         field: &'static str,
@@ -143,7 +145,7 @@ pub enum Problem {
         expected: &'static str,
     },
     /// An operation that the model does not have.
-    #[error("unknown f {found:?}; expected {expected}")]
+    #[error("unknown f {:?}; expected {expected}", quote(found))]
     UnknownF {
         /// The name in the file.
         found: String,
@@ -151,7 +153,7 @@ pub enum Problem {
         expected: &'static str,
     },
     /// A completion does not match its invocation.
-    #[error("{field} is {found}, but line {line} invoked with {invoked}")]
+    #[error("{field} is {}, but line {line} invoked with {}", quote(found), quote(invoked))]
     Mismatch {
         /// The name of the field that differs.
         field: &'static str,
@@ -171,6 +173,11 @@ pub enum Problem {
     /// The file contains no operations.
     #[error("no operation; expected at least one")]
     Empty,
+}
+
+/// Returns as much of a value as an error shows.
+fn quote(value: &str) -> String {
+    crate::explain::abbreviate(value, 200)
 }
 
 impl Problem {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use rustc_hash::FxHashSet;
+
 use super::datum::Datum;
 use super::dialect::key_or_only;
 use super::knossos::Conventions;
@@ -91,21 +93,26 @@ impl Dialect for Notation {
         line: usize,
         names: &mut Names,
     ) -> Result<MultiAction, Problem> {
-        if record.value.as_ref().is_none_or(|value| *value == Datum::Nil) {
+        dialect::not_failed(record)?;
+        let is_write = |(_, step): &&(Token, Step)| matches!(step, Step::Write(_));
+        let only_writes = !asked.steps.is_empty() && asked.steps.iter().all(|it| is_write(&it));
+        if only_writes && record.value.as_ref().is_none_or(|value| *value == Datum::Nil) {
             return Ok(asked.clone());
         }
         let steps = self.action(record, true, names)?.steps;
-        // A read may return other registers than it named, but every write must be confirmed.
-        let is_write = |(_, step): &&(Token, Step)| matches!(step, Step::Write(_));
+        // Every write must be confirmed, and every register that a read named must be answered.
+        let answered: FxHashSet<Token> =
+            steps.iter().filter(|it| !is_write(it)).map(|it| it.0).collect();
+        let is_answered = asked.steps.iter().all(|it| is_write(&it) || answered.contains(&it.0));
         let confirms = |(asked, done): (&(Token, Step), &(Token, Step))| {
             asked == done || *asked == (done.0, Step::Write(None))
         };
         let [invoked, done] = [&asked.steps, &steps].map(|it| it.iter().filter(is_write));
         let is_same =
             invoked.clone().count() == done.clone().count() && invoked.zip(done).all(confirms);
-        if !is_same && !asked.steps.is_empty() {
+        if !(is_same && is_answered) && !asked.steps.is_empty() {
             let found = record.value.as_ref().map_or_default(Datum::to_string);
-            let invoked = "other writes".to_owned();
+            let invoked = if is_same { "other reads" } else { "other writes" }.to_owned();
             return Err(Problem::Mismatch { field: "value", found, line, invoked });
         }
         Ok(MultiAction { key: asked.key, steps })

@@ -73,7 +73,7 @@ impl Dialect for Sets {
             },
             SetCall::Read { .. } => {
                 let wrong = || record.wrong("value", "the elements, [..]");
-                let members = record.value.as_ref().and_then(Datum::members).ok_or_else(wrong)?;
+                let members = record.value.as_ref().and_then(Datum::elements).ok_or_else(wrong)?;
                 let mut seen = BTreeSet::new();
                 for member in members {
                     // A set cannot hold an element twice. Turn a duplicate into an element that no

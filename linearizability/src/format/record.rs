@@ -104,6 +104,8 @@ pub(super) struct Fields {
     pub(super) key: Option<Datum>,
     pub(super) value: Option<Datum>,
     more: Vec<(String, Datum)>,
+    /// Whether the line has some field twice.
+    pub(super) has_repeat: bool,
 }
 
 const WHOLE: &str = "a whole number from 0";
@@ -114,6 +116,7 @@ impl Fields {
         let slot = match name {
             "process" => &mut self.process,
             "type" => {
+                self.has_repeat |= !self.has_no_type();
                 self.kind = value.word().and_then(Kind::of);
                 &mut self.other_kind
             }
@@ -122,16 +125,17 @@ impl Fields {
             "key" => &mut self.key,
             "value" => &mut self.value,
             _ => {
-                self.more.retain(|(earlier, _)| earlier != name);
+                self.has_repeat |= self.has(name);
                 self.more.push((name.to_owned(), value));
                 return;
             }
         };
-        *slot = Some(value);
+        self.has_repeat |= slot.replace(value).is_some();
     }
 
     /// Sets the type without allocating for it.
     pub(super) fn set_kind(&mut self, name: &str) {
+        self.has_repeat |= !self.has_no_type();
         self.kind = Kind::of(name);
         if self.kind.is_none() {
             self.set("type", Datum::Text(name.to_owned()));
@@ -170,6 +174,9 @@ impl Fields {
     #[expect(clippy::inline_always, reason = "a call would copy the fields")]
     #[inline(always)]
     pub(super) fn record(self, process: u64, kind: Kind, time: u64) -> Result<Record, Problem> {
+        if self.has_repeat {
+            return Err(Problem::Syntax("a field occurs twice; expected each once".to_owned()));
+        }
         let f = match self.f {
             None => None,
             Some(Datum::Text(f) | Datum::Keyword(f)) => Some(f),

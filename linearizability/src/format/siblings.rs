@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Problem;
 use super::datum::Datum;
-use super::dialect::{Dialect, key_or_only, same_value, token, unknown_f};
+use super::dialect::{Dialect, key_or_only, not_failed, same_value, token, unknown_f};
 use super::record::Record;
 use crate::models::siblings::{SiblingAction, SiblingCall};
 use crate::token::{Names, Token};
@@ -55,7 +55,11 @@ impl Dialect for Siblings {
         line: usize,
         names: &mut Names,
     ) -> Result<SiblingAction, Problem> {
+        not_failed(record)?;
         let call = match &asked.call {
+            SiblingCall::Get { .. } if record.value.is_none() => {
+                return Err(record.wrong("value", "a vector of values"));
+            }
             SiblingCall::Get { .. } => SiblingCall::Get { seen: tokens(record, "value", names)? },
             SiblingCall::Put { value, .. } => {
                 same_value(record, *value, line, names)?;
@@ -73,7 +77,7 @@ fn tokens(
     names: &mut Names,
 ) -> Result<BTreeSet<Token>, Problem> {
     let wrong = || record.wrong(field, "a vector of values");
-    match record.field(field) {
+    match record.field(field).map(Datum::untagged) {
         None | Some(Datum::Nil) => Ok(BTreeSet::new()),
         Some(Datum::Vector(members)) => {
             let tokens = members.iter().map(|member| member.any_token(names));

@@ -13,8 +13,8 @@
 //!
 //! # Limits
 //! The limits are those of the session guarantees. A write of unknown outcome may be read, but no
-//! read is required to see it. Reads of an absent key are ignored if that key is ever deleted. A
-//! value that is written twice makes the history undecided. In addition, the check stores a vector
+//! read is required to see it. A value that is written twice
+//! makes the history undecided. In addition, the check stores a vector
 //! clock for each write, with one entry per session.
 
 mod graph;
@@ -26,13 +26,14 @@ use std::time::Instant;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::session::{ambiguity, illegal};
+use super::sources::{self, Violation};
 use crate::explain::CellFormatter;
 use crate::format::Document;
 use crate::history::Operation;
 use crate::limits::ResourceLimits;
 use crate::model::ModelFormatter;
 use crate::models::cell::{CellAction, CellValue};
-use crate::report::{Finding, Report};
+use crate::report::Report;
 use crate::search::Shortage;
 use crate::token::Token;
 use graph::{Graph, Reason, Step};
@@ -78,6 +79,24 @@ enum Flaw {
     GivenUp(Shortage),
 }
 
+impl Flaw {
+    fn involved(self) -> Violation {
+        let of_step = |Step { from, to, reason }| match reason {
+            Reason::Overwritten(read) => vec![from, to, read],
+            Reason::Session | Reason::Read => vec![from, to],
+        };
+        Ok(Some(match self {
+            Self::Ambiguous(first, second) => vec![first, second],
+            Self::Invented(read) => vec![read],
+            Self::Stale { read, newer, steps } => {
+                steps.into_iter().flat_map(of_step).chain([newer, read]).collect()
+            }
+            Self::Cycle(steps) => steps.into_iter().flat_map(of_step).collect(),
+            Self::GivenUp(shortage) => return Err(shortage),
+        }))
+    }
+}
+
 /// An operation's session, its position in that session, and the source of the value that it read.
 #[derive(Clone, Copy, Default)]
 struct Place {
@@ -105,7 +124,7 @@ struct Sessions {
 }
 
 /// Finds the source of the value that each operation read. The entry is `None` if the operation
-/// read nothing, or if the read is ignored.
+/// read nothing, or if its result does not identify a write.
 fn sources(history: &History, initial: CellValue) -> Result<Vec<Option<Source>>, Flaw> {
     let (mut writers, mut deleted) = (FxHashMap::default(), FxHashSet::default());
     for (at, Operation { action, .. }) in history.iter().enumerate() {
@@ -278,7 +297,6 @@ pub fn judge(
 ) -> Report {
     let (history, start) = (&document.operations, Instant::now());
     let verdict = check(history, initial, level, limits);
-    let elapsed = start.elapsed();
     let name = |at: usize| {
         let it = &history[at];
         let (action, key) = (formatter.action(it), formatter.key(&it.action.key));
@@ -309,8 +327,14 @@ pub fn judge(
         illegal(document, formatter, positions, format!("{prose}So {summary}.\n"), summary)
     };
     let finding = match verdict {
-        Ok(()) => Finding::Legal(Vec::new()),
-        Err(Flaw::GivenUp(shortage)) => return Report::on(history, shortage.into(), elapsed),
+        Ok(()) => {
+            let violation = |all: &History| {
+                check(all, None, level, limits).map_or_else(Flaw::involved, |()| Ok(None))
+            };
+            let all = [(0..history.len()).collect()];
+            sources::judge(document, (initial, formatter), all, limits, violation)
+        }
+        Err(Flaw::GivenUp(shortage)) => shortage.into(),
         Err(Flaw::Ambiguous(first, second)) => ambiguity(first, second, name),
         Err(Flaw::Invented(at)) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
@@ -325,5 +349,5 @@ pub fn judge(
             tell(&steps, None, "no order of the writes fits all sessions".to_owned())
         }
     };
-    Report::on(history, finding, elapsed)
+    Report::on(history, finding, start.elapsed())
 }

@@ -15,7 +15,9 @@
 //!   the writes of unknown outcome. An unknown write may reach the processes at different times, so
 //!   each read may include different ones.
 //!
-//! In addition, no read, final or not, may see a value that no operation had begun to write.
+//! In addition, no read, final or not, may see a value that no operation had begun to write. That
+//! also holds for what a `contains` or a condition finds. If such a *probe* is a process's last look at
+//! a settled key, it must agree with the final reads.
 //!
 //! The check does not need to try every order:
 //!
@@ -72,12 +74,29 @@ pub enum Deed {
     Nothing,
 }
 
+/// What an operation other than a read found.
+#[derive(Clone, Copy, Debug)]
+pub struct Probe {
+    /// The element of a set that it looked at, or `None` for a cell.
+    element: Option<Token>,
+    /// The value that it found, if its result names one.
+    found: Option<Token>,
+}
+
 /// An action of an object that converges.
 pub trait Converge {
     /// The key.
     fn key(&self) -> Token;
     /// Returns the effect of the action. `known` is true if the operation returned a result.
     fn deed(&self, known: bool) -> Deed;
+    /// Returns what the action found, if it is not a read but its result depends on the state.
+    fn probe(&self) -> Option<Probe> {
+        None
+    }
+    /// Returns whether the result of a probe fits a key that holds these values.
+    fn fits(&self, _held: &BTreeSet<Token>) -> bool {
+        true
+    }
 }
 
 impl Converge for CellAction {
@@ -91,6 +110,15 @@ impl Converge for CellAction {
             (_, Some(value)) => Deed::Write { element: None, value },
             _ => Deed::Nothing,
         }
+    }
+
+    fn probe(&self) -> Option<Probe> {
+        let is_conditional = matches!(self.call, CellCall::PutIf { .. });
+        is_conditional.then(|| Probe { element: None, found: self.saw().flatten() })
+    }
+
+    fn fits(&self, held: &BTreeSet<Token>) -> bool {
+        crate::Model::step(&crate::Cell, &held.first().copied(), self).is_some()
     }
 }
 
@@ -106,6 +134,15 @@ impl Converge for SetAction {
             SetCall::Read { seen } if known => Deed::Read(seen.clone()),
             SetCall::Read { .. } | SetCall::Contains { .. } => Deed::Nothing,
         }
+    }
+
+    fn probe(&self) -> Option<Probe> {
+        let SetCall::Contains { value, seen } = self.call else { return None };
+        Some(Probe { element: Some(value), found: seen.then_some(value) })
+    }
+
+    fn fits(&self, held: &BTreeSet<Token>) -> bool {
+        !matches!(self.call, SetCall::Contains { value, seen } if held.contains(&value) != seen)
     }
 }
 
@@ -148,6 +185,7 @@ struct OneKey {
     /// The invocation time of the first write of each value. The initial value has time 0.
     begun: BTreeMap<Token, u64>,
     reads: Vec<Read>,
+    probes: Vec<(usize, Probe)>,
 }
 
 /// A read that returned a result.
@@ -185,6 +223,8 @@ pub(crate) fn check<A: Converge>(
 
 impl OneKey {
     fn add<A: Converge>(&mut self, at: usize, operation: &Operation<A>) {
+        let probe = operation.action.probe().filter(|_| operation.is_known());
+        self.probes.extend(probe.map(|it| (at, it)));
         let value = match operation.action.deed(operation.is_known()) {
             Deed::Nothing => return,
             Deed::Read(seen) => {
@@ -208,7 +248,7 @@ impl OneKey {
         }
     }
 
-    fn check<A>(
+    fn check<A: Converge>(
         &self,
         history: &[Operation<A>],
         limits: &ResourceLimits,
@@ -222,6 +262,13 @@ impl OneKey {
                 return Ok(Verdict::Illegal(Violation::Invented(read.at, *value)));
             }
         }
+        for (at, probe) in &self.probes {
+            let is_early = |begun: &u64| Some(*begun) <= history[*at].returned;
+            if let Some(value) = probe.found.filter(|it| !self.begun.get(it).is_some_and(is_early))
+            {
+                return Ok(Verdict::Illegal(Violation::Invented(*at, value)));
+            }
+        }
         let finals = self.final_reads(history);
         if finals.is_empty() {
             let acknowledged = self.writes.iter().find(|at| history[**at].is_known());
@@ -233,6 +280,9 @@ impl OneKey {
                 return Ok(Verdict::Illegal(violation));
             }
         }
+        if let Some(probe) = self.stray_probe(history, &finals) {
+            return Ok(Verdict::Illegal(Violation::Disagreement(finals[0].at, probe)));
+        }
         for read in finals {
             limits.look()?;
             if let Some(violation) = self.puts.accounted_for(history, read) {
@@ -240,6 +290,35 @@ impl OneKey {
             }
         }
         Ok(Verdict::Legal)
+    }
+
+    /// Returns a process's last probe of a settled cell or element, if it contradicts the final reads.
+    fn stray_probe<A: Converge>(
+        &self,
+        history: &[Operation<A>],
+        finals: &[&Read],
+    ) -> Option<usize> {
+        let quiet = self.writes.iter().filter_map(|at| history[*at].returned).max();
+        let read: BTreeMap<u64, usize> =
+            finals.iter().map(|it| (history[it.at].process, it.at)).collect();
+        let has_unknown =
+            |writes: &[(usize, _)]| writes.iter().any(|(at, _)| !history[*at].is_known());
+        let unsettled: BTreeSet<_> =
+            self.places.iter().filter(|it| has_unknown(it.1)).map(|it| it.0).collect();
+        let mut looked = BTreeSet::new();
+        let mut last = self
+            .probes
+            .iter()
+            .rev()
+            .filter(|(at, it)| looked.insert((history[*at].process, it.element)));
+        let stray = last.find(|(at, probe)| {
+            let it = &history[*at];
+            quiet < Some(it.invoked)
+                && read.get(&it.process) < Some(at)
+                && !unsettled.contains(&probe.element)
+                && !it.action.fits(&finals[0].seen)
+        });
+        stray.map(|(at, _)| *at)
     }
 
     /// The last read of each process, if it came after all acknowledged writes.
@@ -291,13 +370,20 @@ fn one_place<A>(
     let (read, saw) = settled?;
     let known = || writes.iter().filter(|(at, _)| history[*at].is_known());
     let (last, _) = known().max_by_key(|(at, _)| history[*at].invoked)?;
-    let may_be_last = |at: usize| !history[at].precedes(&history[*last]);
+    // The last write of each process, which matters where the times do not separate its writes.
+    let own: BTreeMap<u64, usize> = known().map(|(at, _)| (history[*at].process, *at)).collect();
+    let successor = |at: usize| {
+        let own =
+            Some(own[&history[at].process]).filter(|own| history[*own].index > history[at].index);
+        history[at].precedes(&history[*last]).then_some(*last).or(own)
+    };
+    let may_be_last = |at: usize| successor(at).is_none();
     if known().any(|(at, value)| *value == saw && may_be_last(*at)) {
         return None;
     }
     let seen = saw.and_then(|_| known().find(|(_, value)| *value == saw));
     Some(match seen {
-        Some((replaced, _)) => Violation::Risen(*replaced, *last, read),
+        Some((replaced, _)) => Violation::Risen(*replaced, successor(*replaced)?, read),
         None => Violation::Lost(*last, read),
     })
 }

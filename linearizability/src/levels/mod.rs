@@ -14,3 +14,4 @@ pub mod convergence;
 pub mod isolation;
 pub mod sequential;
 pub mod session;
+mod sources;

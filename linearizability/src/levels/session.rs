@@ -12,7 +12,7 @@
 //!
 //! | guarantee | if a process | then in the order |
 //! |---|---|---|
-//! | read your writes | wrote `a`, then reads `b` | `b` is `a` or later |
+//! | read your writes | wrote `a`, then reads `b` | `b` is `a` or later, and is not its own earlier write |
 //! | monotonic reads | read `a`, then reads `b` | `b` is `a` or later |
 //! | monotonic writes | wrote `a`, then writes `b` | `b` is later |
 //! | writes follow reads | read `a`, then writes `b` | `b` is later |
@@ -23,15 +23,15 @@
 //!
 //! # Limits
 //! Each key is checked separately. Dependencies between keys are left to [`causal`](super::causal).
-//! A write of unknown outcome may be read, but adds no constraints. Reads of an absent key are
-//! ignored if that key is ever deleted, and so are failed conditional writes that did not report
-//! the old value. A value that is written twice makes the key's order ambiguous, and the verdict
-//! undecided.
+//! A write of unknown outcome may be read, but adds no constraints. The module `sources` judges
+//! the reads that do not identify a version. A value that is written twice makes the key's order
+//! ambiguous, and the verdict undecided.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Instant;
 
+use super::sources;
 use crate::explain::{CellFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
@@ -92,6 +92,20 @@ pub(crate) enum Verdict {
     Ambiguous(usize, usize),
 }
 
+impl Verdict {
+    /// Returns the positions of the operations that keep the history from being legal.
+    fn involved(self) -> Option<Vec<usize>> {
+        match self {
+            Self::Legal => None,
+            Self::Invented(at) => Some(vec![at]),
+            Self::Cycle(demands) => {
+                Some(demands.iter().flat_map(|it| [it.first, it.second]).collect())
+            }
+            Self::Ambiguous(first, second) => Some(vec![first, second]),
+        }
+    }
+}
+
 /// A constraint on the order of a key's versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Demand {
@@ -133,18 +147,23 @@ struct OneKey<'a> {
     is_deleted: bool,
 }
 
-/// Decides whether a history has the guarantees.
+/// Returns the positions of each key's operations.
+fn by_key(history: &[Operation<CellAction>]) -> BTreeMap<Token, Vec<usize>> {
+    let mut keys: BTreeMap<Token, Vec<usize>> = BTreeMap::new();
+    for (at, operation) in history.iter().enumerate() {
+        keys.entry(operation.action.key).or_default().push(at);
+    }
+    keys
+}
+
+/// Decides whether a history has the guarantees, leaving out the reads that do not identify a version.
 pub(crate) fn check(
     history: &[Operation<CellAction>],
     initial: CellValue,
     guarantees: &[Guarantee],
     limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
-    let mut keys: BTreeMap<Token, Vec<usize>> = BTreeMap::new();
-    for (at, operation) in history.iter().enumerate() {
-        limits.look_at(at)?;
-        keys.entry(operation.action.key).or_default().push(at);
-    }
+    let keys = by_key(history);
     let mut ambiguous = None;
     for positions in keys.values() {
         match OneKey::check(history, positions, initial, guarantees, limits)? {
@@ -328,7 +347,7 @@ impl<'a> OneKey<'a> {
     }
 
     /// Adds the constraints that the version `seen` is no older than any write of the process. If
-    /// `seen` is one of those writes, it must come after the others, but gets no edge to itself.
+    /// `seen` is one of those writes, it must be the last of them, but gets no edge to itself.
     fn read_your_writes(
         &mut self,
         at: usize,
@@ -346,8 +365,11 @@ impl<'a> OneKey<'a> {
         if let Some(before) = own[rank].2 {
             self.edge(before, seen, guarantee, Some(at));
         }
-        for (written, operation, _) in &own[rank + 1..] {
-            let node = self.collect(None, *written, guarantee, *operation);
+        if let Some(&(next, operation, _)) = own.get(rank + 1) {
+            // The process has overwritten what it reads, so these two constraints form a cycle.
+            let node = self.collect(None, seen, guarantee, own[rank].1);
+            self.edge(node, next, guarantee, Some(operation));
+            let node = self.collect(None, next, guarantee, operation);
             self.edge(node, seen, guarantee, Some(at));
         }
     }
@@ -458,14 +480,17 @@ pub fn judge(
         Ok(verdict) => verdict,
         Err(shortage) => return Report::on(history, shortage.into(), start.elapsed()),
     };
-    let elapsed = start.elapsed();
     let name = |at: usize| {
         let operation = &history[at];
         let action = formatter.action(operation);
         format!("{action} by process {} (line {})", operation.process, operation.index)
     };
     let finding = match verdict {
-        Verdict::Legal => Finding::Legal(Vec::new()),
+        Verdict::Legal => {
+            let violation = |part: &[_]| Ok(check(part, None, guarantees, limits)?.involved());
+            let keys = by_key(history).into_values();
+            sources::judge(document, (initial, formatter), keys, limits, violation)
+        }
         Verdict::Ambiguous(first, second) => ambiguity(first, second, name),
         Verdict::Invented(at) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
@@ -505,7 +530,7 @@ pub fn judge(
             illegal(document, formatter, positions, prose, summary)
         }
     };
-    Report::on(history, finding, elapsed)
+    Report::on(history, finding, start.elapsed())
 }
 
 /// The finding for two writes of one value, or for one write of the initial value.

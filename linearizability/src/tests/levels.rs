@@ -150,6 +150,9 @@ fn fits(of_key: &[&Operation<CellAction>], order: &[Token], guarantees: &[Guaran
                         wrote.is_none()
                             || sees.is_none()
                             || rank(wrote.unwrap()) <= rank(sees.unwrap())
+                                && !known().take(at).any(|it| {
+                                    it.process == first.process && it.action.wrote() == sees
+                                })
                     }
                     Guarantee::MonotonicReads => {
                         saw.is_none() || sees.is_none() || rank(saw.unwrap()) <= rank(sees.unwrap())
@@ -210,6 +213,7 @@ fn each_guarantee_has_its_example() {
         matches!(sessions(&history, guarantees), session::Verdict::Cycle(_))
     };
     assert!(broken(&[at(0, CellAction::get(key, None), 30)], &[Guarantee::ReadYourWrites]));
+    assert!(broken(&[at(0, get(1), 30)], &[Guarantee::ReadYourWrites]));
     let to_and_fro = [at(1, get(2), 30), at(1, get(1), 40), at(2, get(1), 30), at(2, get(2), 40)];
     assert!(broken(&to_and_fro, &[Guarantee::MonotonicReads]));
     assert!(!broken(&to_and_fro[..2], &[Guarantee::MonotonicReads]), "1 may be the later one");

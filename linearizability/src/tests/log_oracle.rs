@@ -115,7 +115,8 @@ fn text(ops: &[Op]) -> String {
                 json!({"value": [["send", key, [at, value]]]}),
             ),
             Act::Poll(records, is_final) => {
-                let of = |key| records.iter().filter(|it| it.0 == key).map(|it| [it.1, it.2]).collect();
+                let of =
+                    |key| records.iter().filter(|it| it.0 == key).map(|it| [it.1, it.2]).collect();
                 let logs: [Vec<_>; 2] = [of(0), of(1)];
                 (
                     json!({"f": "poll", "value": [["poll"]], "final?": is_final}),
@@ -128,8 +129,11 @@ fn text(ops: &[Op]) -> String {
             }
             Act::Crash => (json!({"f": "crash"}), json!({})),
         };
-        for (event, kind, time) in [(&mut asked, "invoke", invoked), (&mut answer, *outcome, returned)] {
-            (event["process"], event["type"], event["time"]) = (json!(process), json!(kind), json!(time));
+        for (event, kind, time) in
+            [(&mut asked, "invoke", invoked), (&mut answer, *outcome, returned)]
+        {
+            (event["process"], event["type"], event["time"]) =
+                (json!(process), json!(kind), json!(time));
         }
         events.extend([asked, answer]);
     }
@@ -174,7 +178,8 @@ fn oracle(ops: &[Op]) -> &'static str {
                 for &(key, offset, _) in records {
                     let (next, start) = position[key as usize].unwrap_or((offset, None));
                     is_illegal |= offset < next;
-                    is_illegal |= facts.iter().any(|it| it.0 == key && (next..offset).contains(&it.1));
+                    is_illegal |=
+                        facts.iter().any(|it| it.0 == key && (next..offset).contains(&it.1));
                     position[key as usize] = Some((offset + 1, start));
                     passed.extend((start.is_none() && op.outcome == "ok").then_some((key, offset)));
                 }

@@ -22,6 +22,7 @@ mod objects_oracle;
 mod oracle;
 mod quick;
 mod real_histories;
+mod sources_oracle;
 mod steps;
 mod streams;
 mod versioned_oracle;

@@ -216,10 +216,11 @@ fn total_queue() {
             "dequeue",
             [1, 2].into_iter().all(|value| {
                 let count = |f| ok(history, f).filter(|it| it.numbers == [value]).count();
-                let is_attempted = history
-                    .iter()
-                    .any(|it| it.f == "enqueue" && it.ending != "fail" && it.numbers == [value]);
-                count("dequeue") >= count("enqueue") && (is_attempted || count("dequeue") == 0)
+                let attempts = history.iter().filter(|it| it.f == "enqueue" && it.ending != "fail");
+                let attempts = attempts.filter(|it| it.numbers == [value]);
+                let mut dequeues = ok(history, "dequeue").filter(|it| it.numbers == [value]);
+                count("dequeue") >= count("enqueue")
+                    && dequeues.all(|read| attempts.clone().any(|it| !read.precedes(it)))
             }),
         )
     });
@@ -239,15 +240,17 @@ fn bank_call(random: &mut Random, _: i64) -> Made {
 fn bank_totals() {
     for (total, negative_balances) in [(None, false), (Some(3), true)] {
         compare(bank_call, invariant(Workload::Bank { total, negative_balances }), |history| {
-            observed(
-                history,
-                "read",
+            let is_even =
                 (0..10).filter(|it| total.is_none_or(|total| total == *it)).any(|total| {
                     let fits =
                         |it: &[i64]| it[0] + it[1] == total && (negative_balances || it[0] >= 0);
                     ok(history, "read").all(|read| fits(&read.numbers))
-                }),
-            )
+                });
+            let transfers =
+                || history.iter().filter(|it| it.f == "transfer" && it.ending != "fail");
+            let is_known = total.is_some()
+                || ok(history, "read").any(|read| transfers().all(|it| read.precedes(it)));
+            observed(history, "read", is_even).filter(|is_legal| is_known || !is_legal)
         });
     }
 }
@@ -366,6 +369,14 @@ fn final_reads_of_a_counter() {
         let is_final = |read: &&Call| {
             adds().all(|add| add.precedes(read) || !add.is_ok() && add.invoked < read.invoked)
         };
+        for read in ok(history, "read") {
+            let begun = || adds().filter(|add| !read.precedes(add)).map(|add| add.numbers[0]);
+            let range =
+                begun().filter(|it| *it < 0).sum()..=begun().filter(|it| *it > 0).sum::<i64>();
+            if !range.contains(&read.numbers[0]) {
+                return Some(false);
+            }
+        }
         let mut reads = ok(history, "read").filter(is_final).peekable();
         reads.peek()?;
         Some(reads.all(|read| sums(history, Call::is_ok, |_| true).contains(&read.numbers[0])))

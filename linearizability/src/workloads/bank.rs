@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Call, Findings, Key, Role};
+use super::{Call, Findings, Key, Role, is_before};
 use crate::token::Token;
 
 fn balances(read: &Call) -> impl Iterator<Item = (Token, i128)> {
@@ -27,20 +27,32 @@ pub(super) fn check(
     for read in reads.clone() {
         totals.entry(sum(&read.1.action)).or_insert((0, read)).0 += 1;
     }
-    let usual = totals.iter().max_by_key(|(_, (count, (at, _)))| (*count, Reverse(*at)));
-    let Some((usual, (_, example))) = usual else {
+    let usual = totals.values().max_by_key(|(count, (at, _))| (*count, Reverse(*at)));
+    let Some((_, usual)) = usual else {
         return;
     };
-    let expected = total.map_or(*usual, i128::from);
+    // Only a read that precedes all transfers shows the total with which the bank began.
+    let transfers = || key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
+    let first = reads.clone().min_by_key(|(_, it)| it.returned);
+    let first = first.filter(|(_, read)| transfers().all(|(_, it)| is_before(read, it)));
+    let example = &first.unwrap_or(*usual);
+    let expected = total.map_or(sum(&example.1.action), i128::from);
     if total.is_none() {
-        findings.note(&format!(
-            "the total is taken to be {expected}, as most reads have it; --total sets it"
-        ));
+        let source =
+            if first.is_some() { "a read before all transfers has" } else { "most reads have" };
+        findings
+            .note(&format!("the total is taken to be {expected}, as {source} it; --total sets it"));
     }
     if total.is_none() && expected == 0 && !may_be_negative {
         findings.undecided(
             "most reads found no money, so all of it may be lost; --total sets the expected total",
         );
+    }
+    if total.is_none() && first.is_none() {
+        findings.undecided(&format!(
+            "the reads have a total of {expected}, but none precedes all transfers, so money may have \
+             been lost or made before them; --total sets the expected total"
+        ));
     }
     let is_unexpected = |account| accounts.is_some_and(|all| !all.contains(account));
     for read in reads {

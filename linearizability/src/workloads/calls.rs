@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 use super::Workload;
 use crate::explain::abbreviate;
 use crate::format::datum::Datum;
-use crate::format::dialect::{Each, unknown_f};
+use crate::format::dialect::{Each, key_or_only, not_failed, unknown_f};
 use crate::format::record::{Entry, Kind, Record};
 use crate::format::{Document, FormatError, Problem, jepsen};
 use crate::history::{EventError, Operation};
@@ -53,8 +53,12 @@ pub struct Call {
     pub(super) role: Role,
     pub(super) value: Value,
     pub(super) failed: bool,
+    /// The time of the completion, unless the outcome is unknown.
+    ended: Option<u64>,
     /// Whether the operation has Maelstrom's mark `:final? true`.
     pub(super) is_final: bool,
+    /// Whether the result is a list, and not a set.
+    pub(super) is_ordered: bool,
     shape: Shape,
 }
 
@@ -63,6 +67,12 @@ impl Call {
     #[must_use]
     pub const fn key(&self) -> Token {
         self.key
+    }
+
+    /// Returns the time at which the operation succeeded or failed.
+    #[must_use]
+    pub const fn ended(&self) -> Option<u64> {
+        self.ended
     }
 
     pub(super) fn elements(&self) -> &[Token] {
@@ -135,7 +145,7 @@ impl Workload {
                 "read, write or txn",
                 &[("write", Write, Shape::Steps), ("read", Read, Shape::Steps)],
             ),
-            Self::TotalQueue => (
+            Self::TotalQueue | Self::OrderedDrains => (
                 "enqueue, dequeue or drain",
                 &[
                     ("enqueue", Write, Shape::Element),
@@ -162,12 +172,16 @@ impl Workload {
     ) -> Result<Document<Call>, FormatError> {
         let complete = |it: &mut Operation<Call>, record: &Record, names: &mut Names| {
             let Operation { action, returned, .. } = it;
+            not_failed(record)?;
             action.failed = record.kind == Kind::Fail;
+            action.ended = (record.kind != Kind::Info).then_some(record.time);
             if record.kind == Kind::Ok {
                 *returned = Some(record.time);
                 action.is_final |= is_final(record);
                 if action.role == Role::Read {
-                    action.value = action.shape.read(record, names)?;
+                    action.is_ordered =
+                        record.value.as_ref().is_some_and(|it| it.members().is_some());
+                    action.value = action.shape.read(record, Role::Read, names)?;
                 }
             }
             Ok(())
@@ -184,10 +198,20 @@ impl Workload {
         }
         let found = operations.iter().find(|(name, ..)| Some(*name) == f);
         let (f, role, shape) = *found.ok_or_else(|| unknown_f(record, expected))?;
-        let value = if role == Role::Write { shape.read(record, names)? } else { Value::Unknown };
-        let key =
-            record.key.as_ref().and_then(|key| key.any_token(names)).unwrap_or(Token::from(0));
-        Ok(Call { key, f, role, value, failed: false, is_final: is_final(record), shape })
+        let value =
+            if role == Role::Write { shape.read(record, role, names)? } else { Value::Unknown };
+        let key = key_or_only(record, names)?;
+        Ok(Call {
+            key,
+            f,
+            role,
+            value,
+            failed: false,
+            ended: None,
+            is_final: is_final(record),
+            is_ordered: false,
+            shape,
+        })
     }
 }
 
@@ -278,7 +302,7 @@ fn is_write(step: &Datum) -> bool {
 }
 
 impl Shape {
-    fn read(self, record: &Record, names: &mut Names) -> Result<Value, Problem> {
+    fn read(self, record: &Record, role: Role, names: &mut Names) -> Result<Value, Problem> {
         let expected = match self {
             Self::Element | Self::ElementOrNil => "an element",
             Self::Elements => "the elements, [..]",
@@ -287,12 +311,12 @@ impl Shape {
             Self::Transfer => "{:from account, :to account, :amount number}",
             Self::Steps => "a list of [:r key value], or of [:w key value]",
         };
-        let value = record.value.as_ref().and_then(|value| self.value(value, names));
+        let value = record.value.as_ref().and_then(|value| self.value(value, role, names));
         value.ok_or_else(|| record.wrong("value", expected))
     }
 
-    fn value(self, value: &Datum, names: &mut Names) -> Option<Value> {
-        Some(match (self, value) {
+    fn value(self, value: &Datum, role: Role, names: &mut Names) -> Option<Value> {
+        Some(match (self, value.untagged()) {
             (Self::ElementOrNil | Self::Elements, Datum::Nil) => Value::Elements(Vec::new()),
             (Self::Balances, Datum::Nil) => Value::Pairs(Vec::new()),
             (Self::Element | Self::ElementOrNil, _) => {
@@ -300,7 +324,10 @@ impl Shape {
             }
             (Self::Integer, _) => Value::Elements(vec![integer(value)?.into()]),
             (Self::Elements, Datum::Vector(members)) => {
-                let token = |it: &Datum| it.any_token(names).unwrap_or_else(|| names.token("#nil"));
+                let token = |it: &Datum| {
+                    it.any_token(names)
+                        .unwrap_or_else(|| names.token_of_notation("#nil".to_owned()))
+                };
                 Value::Elements(members.iter().map(token).collect())
             }
             (Self::Balances, Datum::Map(entries)) => {
@@ -309,7 +336,7 @@ impl Shape {
                 Value::Pairs(entries.iter().map(pair).collect::<Option<_>>()?)
             }
             // Early versions of the workload read a vector of balances.
-            (Self::Balances, Datum::Vector(balances)) => {
+            (Self::Balances, Datum::Vector(balances)) if value.members().is_some() => {
                 let pair = |(account, value)| Some((Token::Number(account), balance(value)?));
                 Value::Pairs((0..).zip(balances).map(pair).collect::<Option<_>>()?)
             }
@@ -319,13 +346,13 @@ impl Shape {
                 Value::Transfer(from, to, integer(field("amount")?)?)
             }
             (Self::Steps, Datum::Vector(steps)) => {
-                let writes = steps.iter().any(is_write);
                 let pair = |step: &Datum| {
-                    let [_, key, value] = step.members()? else { return None };
+                    let [f, key, value] = step.members()? else { return None };
+                    let own = if role == Role::Write { ["w", "write"] } else { ["r", "read"] };
+                    own.contains(&f.word()?).then_some(())?;
                     Some((key.any_token(names)?, value.any_token(names)))
                 };
-                let steps = steps.iter().filter(|step| is_write(step) == writes);
-                Value::Pairs(steps.map(pair).collect::<Option<_>>()?)
+                Value::Pairs(steps.iter().map(pair).collect::<Option<_>>()?)
             }
             _ => return None,
         })

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{Findings, Key, Placed, Role, is_before};
+use super::{Findings, Key, Placed, Role};
 use crate::token::Token;
 
 /// The maximum number of disjoint ranges of possible sums. Beyond this, the check gives up.
@@ -38,17 +38,21 @@ pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
     let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
     let returned =
         Sums::of(adds.clone().filter_map(|it| Some((it.returned?, it.action.integer()))));
-    // Index each process's adds by their return time, for reads that the same process invokes at
-    // exactly that time.
     let mut own: FxHashMap<_, Vec<_>> = FxHashMap::default();
-    adds.for_each(|it| own.entry((it.process, it.returned)).or_default().push(it));
+    adds.for_each(|it| own.entry(it.process).or_default().push(it));
+    let plus = |(up, down): (i128, i128), amount: i128| (up + amount.max(0), down + amount.min(0));
     for read in key.acknowledged(Role::Read) {
-        let mut surely = returned.until(|time| time < read.1.invoked);
-        let tied = own.get(&(read.1.process, Some(read.1.invoked))).into_iter().flatten();
-        for amount in tied.filter(|it| is_before(it, read.1)).map(|it| it.action.integer()) {
-            surely = (surely.0 + amount.max(0), surely.1 + amount.min(0));
-        }
-        let perhaps = invoked.until(|time| Some(time) <= read.1.returned);
+        // The process's own order decides about those of its adds that the times do not separate
+        // from the read.
+        let own = own.get(&read.1.process).map_or_default(Vec::as_slice);
+        let (earlier, later) = own.split_at(own.partition_point(|it| it.index < read.1.index));
+        let earlier = earlier.iter().rev().filter(|it| it.is_known());
+        let earlier = earlier.take_while(|it| !it.precedes(read.1)).map(|it| it.action.integer());
+        let surely = earlier.fold(returned.until(|time| time < read.1.invoked), plus);
+        let later = later.iter().take_while(|it| !read.1.precedes(it));
+        let later = later.map(|it| it.action.integer()).fold((0, 0), plus);
+        let begun = invoked.until(|time| Some(time) <= read.1.returned);
+        let perhaps = (begun.0 - later.0, begun.1 - later.1);
         let (least, most, seen) = (
             initial + surely.0 + perhaps.1,
             initial + perhaps.0 + surely.1,
@@ -79,11 +83,25 @@ pub(super) fn final_reads(key: &Key<'_>, findings: &mut Findings<'_>) {
         reads.extend(last.into_values());
         reads.sort_unstable_by_key(|(at, _)| *at);
     }
+    let initial = initial_value(findings);
+    let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
+    for read in key.acknowledged(Role::Read) {
+        let (up, down) = invoked.until(|time| Some(time) <= read.1.returned);
+        let seen = read.1.action.integer();
+        let is_final = reads.binary_search_by_key(&read.0, |(at, _)| *at).is_ok();
+        if !is_final && !(initial + down..=initial + up).contains(&seen) {
+            findings.violation("out-of-bounds", &[read], |_| {
+                format!(
+                    "Line {} read {seen}, which no adds that had begun can sum to",
+                    read.1.index
+                )
+            });
+        }
+    }
     if reads.is_empty() {
         return findings.undecided("no final read of the counter succeeded");
     }
     let sure: i128 = adds.clone().filter(|it| it.is_known()).map(|it| it.action.integer()).sum();
-    let initial = initial_value(findings);
     let on_top = if initial == 0 { String::new() } else { format!(" on top of {initial}") };
     let mut ranges = vec![(initial + sure, initial + sure)];
     for amount in adds.filter(|it| !it.is_known()).map(|it| it.action.integer()) {

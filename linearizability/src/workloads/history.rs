@@ -32,12 +32,10 @@ pub fn bank_history(document: &Document<Call>) -> Document<BankAction> {
 }
 
 /// Converts a history to that of an unordered queue. A drain becomes one dequeue for each of its
-/// elements. A drain of unknown outcome may have taken every element.
+/// elements, and one that finds the queue empty. A drain of unknown outcome may have taken every element.
 #[must_use]
 pub fn queue_history(document: &Document<Call>) -> Document<UnorderedAction> {
     let calls = || document.operations.iter().map(|it| &it.action);
-    let finds_empty =
-        calls().any(|it| it.f == "dequeue" && it.value == Value::Elements(Vec::new()));
     let enqueues = calls().filter(|it| it.role == Role::Write).count();
     convert(document, |call| {
         let action = |it| UnorderedAction(QueueAction { key: call.key, call: it });
@@ -45,12 +43,11 @@ pub fn queue_history(document: &Document<Call>) -> Document<UnorderedAction> {
         let unknown = if call.f == "drain" { enqueues } else { 1 };
         match (call.role, call.elements()) {
             (Role::Write, elements) => vec![action(QueueCall::Enqueue { value: elements[0] })],
-            _ if call.value == Value::Unknown && (finds_empty || call.f == "dequeue") => {
-                vec![dequeue(Taken::Unknown); unknown]
-            }
+            _ if call.value == Value::Unknown => vec![dequeue(Taken::Unknown); unknown],
             (Role::Read, []) if call.f == "dequeue" => vec![dequeue(Taken::Nothing)],
             (Role::Read, elements) => {
-                elements.iter().map(|it| dequeue(Taken::Value(*it))).collect()
+                let end = (call.f == "drain").then_some(Taken::Nothing);
+                elements.iter().map(|it| Taken::Value(*it)).chain(end).map(dequeue).collect()
             }
         }
     })

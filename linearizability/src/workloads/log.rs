@@ -15,7 +15,7 @@ use rustc_hash::FxHashMap;
 
 pub use read::{LogCall, read};
 
-use super::Findings;
+use super::{Findings, is_before};
 use crate::format::Document;
 use crate::format::record::Kind;
 use crate::history::Operation;
@@ -212,9 +212,9 @@ impl<'a> Logs<'a> {
                 // A send of unknown outcome may land after the later sends of its process.
                 let is_before = |it: &Slot| it.since.1 == at || self.history[it.since.1].is_known();
                 let last = own.get(&(it.process, key)).copied().filter(is_before);
-                let ahead = last.filter(|last| last.offset > offset).or_else(|| {
-                    self.logs[&key].known_before(offset.saturating_add(1), it.invoked)
-                });
+                let ahead = last
+                    .filter(|last| last.offset > offset)
+                    .or_else(|| self.logs[&key].known_before(offset.saturating_add(1), it.invoked));
                 own.insert((it.process, key), slot);
                 let Some(ahead) = ahead else { continue };
                 findings.violation_on(key, "nonmonotonic-send", &[ahead.since.1, at], |names| {
@@ -249,11 +249,12 @@ fn check_commit_order(
         let (first, cause) = (edges.partition_point(|it| it.0 < sender), after[sender]);
         for &(_, poller, key) in edges[first..].iter().take_while(|it| it.0 == sender) {
             let (poll, send) = (&history[poller], &history[cause]);
-            if poll.precedes(send) || poll.is_known() && poll.process == send.process && poller < cause
-            {
+            if is_before(poll, send) {
                 findings.violation_on(key, "future-read", &[cause, sender, poller], |_| {
                     let (poll, send) = (poll.index, send.index);
-                    format!("Line {poll} polled a record that cannot exist before line {send} began")
+                    format!(
+                        "Line {poll} polled a record that cannot exist before line {send} began"
+                    )
                 });
             }
             if history[after[poller]].invoked < send.invoked {
@@ -265,7 +266,8 @@ fn check_commit_order(
     }
     // What still waits is on a cycle or after one. Walking back from it must enter the cycle.
     let stuck = edges.iter().filter(|(sender, ..)| waits_for[*sender] > 0);
-    let senders: BTreeMap<_, _> = stuck.map(|(sender, poller, key)| (*poller, (*sender, *key))).collect();
+    let senders: BTreeMap<_, _> =
+        stuck.map(|(sender, poller, key)| (*poller, (*sender, *key))).collect();
     let Some(mut at) = senders.keys().next().copied() else { return };
     for _ in 0..senders.len() {
         at = senders[&at].0;

@@ -34,7 +34,7 @@ use crate::token::{Names, Token};
 pub enum Workload {
     /// Every read of a bank has the same total.
     Bank {
-        /// The expected total, or `None` to use the total that most reads have.
+        /// The expected total, or `None` to use that of a read that precedes all transfers.
         total: Option<i64>,
         /// Whether a balance may be negative.
         negative_balances: bool,
@@ -57,6 +57,8 @@ pub enum Workload {
     /// Every value whose enqueue was acknowledged is eventually dequeued, and no value is dequeued
     /// unless its enqueue was attempted.
     TotalQueue,
+    /// Each drain of a queue lists its values in an order in which they can have been enqueued.
+    OrderedDrains,
     /// No identifier is generated twice.
     UniqueIds,
     /// A read that sees a write sees every write that returned before that one was invoked.
@@ -66,12 +68,10 @@ pub enum Workload {
 /// An operation, and its position in the history.
 type Placed<'a> = (usize, &'a Operation<Call>);
 
-/// Whether `first` returned before `second` was invoked. At equal times, a process's own order counts.
-fn is_before(first: &Operation<Call>, second: &Operation<Call>) -> bool {
+/// Whether `first` returned before `second` was invoked, by their times or by their process's own order.
+fn is_before<A>(first: &Operation<A>, second: &Operation<A>) -> bool {
     first.precedes(second)
-        || first.process == second.process
-            && first.returned == Some(second.invoked)
-            && first.index < second.index
+        || first.process == second.process && first.is_known() && first.index < second.index
 }
 
 /// What the checks of all keys have found.
@@ -198,6 +198,7 @@ pub fn judge(
             Workload::FinalCounter => counter::final_reads(key, findings),
             Workload::LongFork => small::long_fork(key, findings),
             Workload::TotalQueue => small::total_queue(key, findings),
+            Workload::OrderedDrains => small::ordered_drains(key, findings),
             Workload::UniqueIds => small::unique_ids(key, findings),
             Workload::Comments => small::comments(key, findings),
         }

@@ -74,8 +74,8 @@ pub(super) fn unfounded(key: &Key<'_>, findings: &mut Findings<'_>) {
 }
 
 /// Implements Jepsen's `set-full` check. An element is *known* once its add, or a read that
-/// contains it, has returned. It is *lost* if the last read was invoked after that and does not
-/// contain it.
+/// contains it, has returned. It is *lost* if the last read, or one that is marked as final, was
+/// invoked after that and does not contain it.
 pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
     let reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
     let Some(last) = reads.last().copied() else { return findings.undecided(NEVER_READ) };
@@ -95,16 +95,20 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
             }
         }
     }
-    let found = contents(last);
-    for value in key.attempted(Role::Write).map(element).filter(|it| !found.contains(it)) {
-        let known = elements.get_mut(&value).and_then(|(_, known)| known.take());
-        if let Some(known) = known.filter(|known| is_before(known.1, last.1)) {
-            findings.violation("lost", &[known, last], |names| {
-                let (value, line) = (names.show(value), last.1.index);
-                format!("Line {} shows that {value} was in the set, but the last read (line {line}) began later and lacks it", known.1.index)
-            });
+    for read in reads.iter().filter(|(at, it)| it.action.is_final || *at == last.0) {
+        let mut accounted = contents(*read);
+        for value in key.attempted(Role::Write).map(element).filter(|it| accounted.insert(*it)) {
+            let known = elements.get(&value).and_then(|(_, known)| *known);
+            if let Some(known) = known.filter(|known| is_before(known.1, read.1)) {
+                findings.violation("lost", &[known, *read], |names| {
+                    let (value, line) = (names.show(value), read.1.index);
+                    let which = if read.0 == last.0 { "the last" } else { "a final" };
+                    format!("Line {} shows that {value} was in the set, but {which} read (line {line}) began later and lacks it", known.1.index)
+                });
+            }
         }
     }
+    let found = contents(last);
     let mut known: Vec<u64> =
         elements.values().filter_map(|(_, it)| it.as_ref()?.1.returned).collect();
     known.sort_unstable();
@@ -182,15 +186,22 @@ pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut repeated = repeated.into_iter().peekable();
     // The operation with the latest invocation among all earlier layers.
     let mut latest: Option<Placed<'_>> = None;
+    // The last operation of each process among all earlier layers.
+    let mut own = FxHashMap::<u64, Placed<'_>>::default();
     for (number, layer) in layers.iter().enumerate() {
         let more = std::iter::from_fn(|| repeated.next_if(|(of, _)| *of == number).map(|it| it.1));
         for operation in layer.iter().copied().chain(more) {
-            if let Some(later) = latest.filter(|later| is_before(operation.1, later.1)) {
+            let mut earlier = latest.into_iter().chain(own.get(&operation.1.process).copied());
+            if let Some(later) = earlier.find(|later| is_before(operation.1, later.1)) {
                 findings.violation("real-time-order", &[operation, later], |_| {
                     let (first, second) = (operation.1.index, later.1.index);
                     format!("Line {first} returned before line {second} was invoked, but the reads of the set require the opposite order")
                 });
             }
+        }
+        for operation in layer {
+            let last = own.entry(operation.1.process).or_insert(*operation);
+            *last = if last.0 < operation.0 { *operation } else { *last };
         }
         latest = layer.iter().copied().chain(latest).max_by_key(|(_, it)| it.invoked);
     }

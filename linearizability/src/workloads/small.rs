@@ -54,15 +54,16 @@ pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
 
 pub(super) fn total_queue(key: &Key<'_>, findings: &mut Findings<'_>) {
     let possible = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
-    let attempted: FxHashSet<Token> = possible.map(|(_, it)| it.action.elements()[0]).collect();
+    let mut attempted = FxHashMap::default();
+    possible.for_each(|(_, it)| _ = attempted.entry(it.action.elements()[0]).or_insert(it));
     let mut dequeued: FxHashMap<Token, usize> = FxHashMap::default();
     for read in key.acknowledged(Role::Read) {
         for value in read.1.action.elements() {
             *dequeued.entry(*value).or_default() += 1;
-            if !attempted.contains(value) {
+            if attempted.get(value).is_none_or(|enqueue| is_before(read.1, enqueue)) {
                 findings.violation("unexpected", &[read], |names| {
                     format!(
-                        "Line {} dequeued {}, which was never enqueued",
+                        "Line {} dequeued {}, which had not been enqueued",
                         read.1.index,
                         names.show(*value)
                     )
@@ -88,6 +89,36 @@ pub(super) fn total_queue(key: &Key<'_>, findings: &mut Findings<'_>) {
                 });
                 findings.note("the queue is assumed to be drained at the end; if it is not, use --model unordered-queue");
             }
+        }
+    }
+}
+
+/// Checks the order within each drain. The search sees a drain as concurrent dequeues, so it cannot.
+pub(super) fn ordered_drains(key: &Key<'_>, findings: &mut Findings<'_>) {
+    // For each value, its first enqueue, and whether that is the only one.
+    let mut enqueues = FxHashMap::<Token, (Placed<'_>, bool)>::default();
+    for enqueue in key.attempted(Role::Write).filter(|(_, it)| !it.action.failed) {
+        let entry = enqueues.entry(enqueue.1.action.elements()[0]);
+        entry.and_modify(|(_, is_only)| *is_only = false).or_insert((enqueue, true));
+    }
+    for drain in key.acknowledged(Role::Read).filter(|(_, it)| it.action.is_ordered) {
+        // The latest enqueue among the values so far, and that of each process.
+        let (mut latest, mut own) = (None::<Placed<'_>>, FxHashMap::default());
+        for &(enqueue, is_only) in
+            drain.1.action.elements().iter().filter_map(|it| enqueues.get(it))
+        {
+            let own = own.entry(enqueue.1.process).or_insert(enqueue);
+            let ahead = latest.into_iter().chain([*own]).find(|it| is_before(enqueue.1, it.1));
+            if let Some(ahead) = ahead.filter(|_| is_only) {
+                findings.violation("reordered", &[enqueue, ahead, drain], |_| {
+                    let (drain, first, second) = (drain.1.index, enqueue.1.index, ahead.1.index);
+                    format!("The drain of line {drain} has the value of line {second} before that of line {first}, which was enqueued earlier")
+                });
+            } else if !is_only && drain.1.action.elements().len() > 1 {
+                findings.undecided("the order of a drain can be checked only with distinct values");
+            }
+            *own = if own.0 < enqueue.0 { enqueue } else { *own };
+            latest = latest.filter(|it| it.0 > enqueue.0).or(Some(enqueue));
         }
     }
 }
@@ -121,7 +152,10 @@ pub(super) fn comments(key: &Key<'_>, findings: &mut Findings<'_>) {
         let seen: FxHashSet<&Token> = read.1.action.elements().iter().collect();
         let latest = seen.iter().filter_map(|it| writes.get(it)).max_by_key(|(at, _)| *at);
         let Some(latest) = latest else { continue };
-        let mut earlier = acknowledged.iter().take_while(|(_, it)| is_before(it, latest.1));
+        let earlier = acknowledged
+            .iter()
+            .take_while(|(_, it)| it.returned <= latest.1.returned.or(it.returned));
+        let mut earlier = earlier.filter(|(_, it)| is_before(it, latest.1));
         if let Some(missing) = earlier.find(|(_, it)| !seen.contains(&it.action.elements()[0])) {
             findings.violation("missing-write", &[*missing, *latest, read], |_| {
                 let (read, latest, missing) = (read.1.index, latest.1.index, missing.1.index);

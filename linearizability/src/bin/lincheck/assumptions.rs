@@ -1,11 +1,14 @@
 //! Command-line options for facts that a history does not record: initial values, and the meaning
 //! of ambiguous responses.
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum};
 use lincheck::format::datum::Datum;
 use lincheck::format::edn;
 use lincheck::workloads::log::Rebalances;
 
+use crate::check::seconds;
 use crate::order::Order;
 use crate::pairs::Pairs;
 
@@ -22,6 +25,13 @@ pub(crate) struct Assumptions {
     /// How to order events whose times are equal or go backward [default: both are checked]
     #[arg(long, value_enum, value_name = "BY")]
     pub(crate) order: Option<Order>,
+    /// The most by which the clocks of two clients may differ
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    pub(crate) clock_skew: Option<Duration>,
+    /// Fields that say nothing about what an operation did. Other fields that the model cannot judge
+    /// are refused
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    pub(crate) annotations: Vec<String>,
     /// The meaning of values of the form [a b] in a Jepsen history [default: both are checked,
     /// unless the operations show which is meant]
     #[arg(long, value_enum, value_name = "MEANING")]
@@ -35,7 +45,7 @@ pub(crate) struct Assumptions {
     /// When a subscribed consumer of a log may be moved [default: both are checked]
     #[arg(long, value_enum, value_name = "WHEN")]
     pub(crate) rebalances: Option<Rebalances>,
-    /// The total of a bank's accounts [default: the total that most reads have]
+    /// The total of a bank's accounts [default: that of a read before all transfers]
     #[arg(long, value_name = "AMOUNT", alias = "total-amount", allow_negative_numbers = true)]
     pub(crate) total: Option<i64>,
     /// Allow a bank's balances to be negative
@@ -90,7 +100,7 @@ fn value(text: &str) -> Result<Datum, String> {
 /// Formats `--initial VALUE` with shell quoting. `value` is in the form in which lincheck prints
 /// values.
 pub(crate) fn initial_flag(value: &str) -> String {
-    let value = value.strip_prefix('#').unwrap_or(value);
+    let value = value.strip_prefix('#').filter(|it| !it.contains(['{', ' '])).unwrap_or(value);
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
     if !value.is_empty() && value.chars().all(is_plain) {
         format!("--initial {value}")

@@ -1,9 +1,13 @@
 //! The `convert` command, which writes the entries of a history in another format, regardless of
 //! the model.
 
+use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+
 use clap::{Args, ValueEnum};
+use lincheck::format::datum::Datum;
 use lincheck::format::record::Entry;
-use lincheck::format::{Format, binary, json_lines};
+use lincheck::format::{Format, Problem, binary, json_lines};
 
 use crate::input::read;
 use crate::json_origin;
@@ -60,7 +64,17 @@ fn convert(arguments: &Convert) -> Result<(), String> {
         // If the meaning of the pairs is only a guess, leave them as values, so that the new file
         // does not record the guess as a fact.
         let pairs = if reading.is_guessed { Pairs::Values } else { reading.first };
-        let read = source.read(format, pairs, &mut |_, entry| {
+        let is_lossy =
+            *to == Target::JsonLines && !matches!(format, Format::JsonLines | Format::JepsenJson);
+        let mut spellings = Spellings::default();
+        let read = source.read(format, pairs, &mut |line, entry| {
+            if let (Entry::Event(record), true) = (&entry, is_lossy) {
+                record
+                    .key
+                    .iter()
+                    .chain(&record.value)
+                    .try_for_each(|it| spellings.add(it, line))?;
+            }
             sink.add(&entry);
             Ok(())
         });
@@ -68,6 +82,33 @@ fn convert(arguments: &Convert) -> Result<(), String> {
     });
     let sink = sink.map_err(|error| format!("{from}: {error}"))?;
     write(into, &sink.finish()).map_err(|error| format!("{into}: {error}"))
+}
+
+/// Finds EDN values that differ, but would be equal in JSON, such as `:a` and `":a"`.
+#[derive(Default)]
+struct Spellings {
+    /// For the hash of each value's JSON, the hash of its EDN and the first line that has it.
+    seen: HashMap<u64, (u64, usize)>,
+}
+
+impl Spellings {
+    fn add(&mut self, value: &Datum, line: usize) -> Result<(), Problem> {
+        if matches!(value, Datum::Nil | Datum::Bool(_) | Datum::Number(_)) {
+            return Ok(());
+        }
+        let [json, edn] =
+            [value.to_json(), value.notation()].map(|it| self.seen.hasher().hash_one(it));
+        let (other, first) = *self.seen.entry(json).or_insert((edn, line));
+        if other != edn {
+            return Err(Problem::Syntax(format!(
+                "a value differs from one of line {first}, but would equal it in JSON; use --to binary"
+            )));
+        }
+        if let Datum::Map(entries) = value.untagged() {
+            return entries.iter().try_for_each(|(_, it)| self.add(it, line));
+        }
+        value.elements().into_iter().flatten().try_for_each(|it| self.add(it, line))
+    }
 }
 
 /// Encodes entries into the contents of a file in the target format.

@@ -197,5 +197,5 @@ fn has_data(value: &Datum) -> bool {
         [Datum::Nil, Datum::Number(0), Datum::Text(String::new()), Datum::Vector(Vec::new())];
     // A map holds a bank's balances, which exist before any transfer, so it is no evidence of a
     // write.
-    !empty.contains(value) && !matches!(value, Datum::Map(_))
+    !empty.contains(value.untagged()) && !matches!(value, Datum::Map(_))
 }

@@ -2,6 +2,7 @@
 //! it would check.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind, Record};
@@ -14,7 +15,7 @@ use crate::source::Source;
 
 /// The minimum number of events to sample. Sampling continues for as long as the events fit several
 /// models.
-const EVENTS_MIN: usize = 1_000;
+pub(crate) const EVENTS_MIN: usize = 1_000;
 
 /// A feature of a history that helps to distinguish between models.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +50,7 @@ enum Trait {
     OrderedByTime,
 }
 
-/// The features found at the start of a history.
+/// The features found in a history, or at its start.
 #[derive(Default)]
 pub(crate) struct Sample {
     names: Vec<String>,
@@ -64,16 +65,21 @@ pub(crate) struct Sample {
     added: BTreeSet<String>,
     events: usize,
     is_porcupine: bool,
+    /// Whether the history goes on after the sample.
+    pub(crate) is_partial: bool,
+    /// The skew of the clocks that the first event declares.
+    pub(crate) clock_skew: Option<Duration>,
 }
 
 impl Sample {
     /// Reads as much of a history as is needed to infer the model and the level, unless they are
-    /// `given`.
+    /// `given`. Reads at least `events_min` events to infer the model.
     pub(crate) fn of(
         format: Format,
         source: Source<'_>,
         pairs: Pairs,
         given: (Option<ModelName>, Option<LevelName>),
+        events_min: usize,
     ) -> Result<Self, String> {
         let mut sample = Self { is_porcupine: format == Format::Porcupine, ..Self::default() };
         let read = source.read(format, pairs, &mut |_, entry| {
@@ -82,14 +88,14 @@ impl Sample {
             let is_enough = match given {
                 (Some(ModelName::Set | ModelName::Counter), None) => !sample.is_jepsen(),
                 (Some(_), _) => true,
-                (None, _) => sample.events >= EVENTS_MIN && !sample.is_open(),
+                (None, _) => sample.events >= events_min && !sample.is_open(),
             };
             // This error only serves to stop the reader, and is ignored below.
             if is_enough { Err(Problem::Empty) } else { Ok(()) }
         });
         match read {
             Err(error) if error.problem != Problem::Empty => Err(error.to_string()),
-            _ => Ok(sample),
+            _ => Ok(Self { is_partial: read.is_err(), ..sample }),
         }
     }
 
@@ -132,6 +138,10 @@ impl Sample {
     fn add(&mut self, record: &Record) {
         self.note(Trait::Jepsen, self.events == 0 && jepsen::is_marked(record));
         self.note(Trait::OrderedByTime, self.events == 0 && order::is_marked(record));
+        if self.events == 0 {
+            self.clock_skew =
+                record.field(order::SKEW).and_then(Datum::whole).map(Duration::from_nanos);
+        }
         self.events += 1;
         let f = record.f.as_deref();
         if let Some(f) = f.filter(|f| !self.has(f) && self.names.len() < 32) {
@@ -157,7 +167,8 @@ impl Sample {
         if !is_plain && jepsen::is_transaction(value) && self.add_steps(record, value) {
             return;
         }
-        let (is_list, is_map) = (matches!(value, Datum::Vector(_)), matches!(value, Datum::Map(_)));
+        let (is_list, is_map) =
+            (value.elements().is_some(), matches!(value.untagged(), Datum::Map(_)));
         match (record.kind, f) {
             (Kind::Ok, Some("read") | None) => {
                 self.note(Trait::ReadsList, is_list);
@@ -212,9 +223,9 @@ impl Sample {
     /// Whether later events can still change the model or its level.
     fn is_open(&self) -> bool {
         if self.is(Trait::Steps) {
-            return ![Trait::Appends, Trait::ShortWrites, Trait::LongNames]
-                .iter()
-                .any(|it| self.is(*it));
+            let kinds = [Trait::Appends, Trait::ShortWrites, Trait::LongNames];
+            return !kinds.iter().any(|it| self.is(*it))
+                || self.transactions() == ModelName::LongFork;
         }
         let has_result =
             [Trait::ReadsList, Trait::ReadsMap, Trait::ReadsScalar].iter().any(|it| self.is(*it));
@@ -223,7 +234,8 @@ impl Sample {
         }
         self.among(&["add", "read"]) && !self.is_set_full()
             || self.among(&["enqueue", "dequeue"])
-            || self.among(&["write", "read"]) && !has_result
+            || self.among(&["write", "read"])
+                && (!has_result || self.model() == Ok(ModelName::Comments))
     }
 
     /// Returns the model that the sampled operations belong to.

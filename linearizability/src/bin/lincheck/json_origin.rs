@@ -8,8 +8,8 @@ use serde_json::{Deserializer, Map, Value};
 type Object = Map<String, Value>;
 
 /// The fields of lincheck's format that Jepsen's events do not have.
-const NATIVE_FIELDS: [&str; 9] =
-    ["key", "if", "failed", "old", "seen", "sum", "context", "phase", "ordered_by"];
+const NATIVE_FIELDS: [&str; 10] =
+    ["clock_skew", "key", "if", "failed", "old", "seen", "sum", "context", "phase", "ordered_by"];
 
 /// The maximum number of events that are inspected to detect the format, before the file is parsed.
 pub(crate) const EVENTS_MAX: usize = 1_000;

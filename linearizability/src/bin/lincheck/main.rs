@@ -5,6 +5,7 @@ mod assumptions;
 mod check;
 mod convert;
 mod coverage;
+mod fields;
 mod folder;
 mod generate;
 mod guess;

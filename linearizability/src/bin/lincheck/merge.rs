@@ -2,15 +2,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
+use std::time::Duration;
 
 use clap::Args;
-use lincheck::format::Format;
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Entry, Kind};
+use lincheck::format::{Format, Problem, jepsen};
 
+use crate::check::seconds;
 use crate::convert::{Sink, Target};
 use crate::input::read;
-use crate::order::{self, MARK};
+use crate::order::{self, MARK, SKEW};
 use crate::output::{complain, write};
 
 #[derive(Args)]
@@ -18,7 +20,10 @@ pub(crate) struct Merge {
     /// Where the history goes; - is standard output
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: String,
-    /// The logs, in JSON lines, with times from one clock
+    /// The most by which the clocks of two logs may differ. The history records it for `check`
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    clock_skew: Option<Duration>,
+    /// The logs, in JSON lines
     #[arg(required = true, value_name = "LOG")]
     logs: Vec<String>,
 }
@@ -30,7 +35,8 @@ pub(crate) fn run(arguments: &Merge) -> u8 {
     2
 }
 
-fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
+fn merge(Merge { output, clock_skew, logs }: &Merge) -> Result<(), String> {
+    let mut skew = clock_skew.map(order::nanoseconds);
     let mut processes = HashMap::new();
     let mut queues = Vec::new();
     for (number, log) in logs.iter().enumerate() {
@@ -41,7 +47,9 @@ fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
                 let next = processes.len() as u64;
                 let own = Datum::Text(format!("{log}:{}", record.process));
                 record.process = *processes.entry((number, record.process)).or_insert(next);
-                record.more.retain(|(name, _)| name != MARK.0 && name != "client");
+                // A log that was merged before keeps its skew.
+                skew = skew.max(record.field(SKEW).and_then(Datum::whole));
+                record.more.retain(|(name, _)| ![MARK.0, SKEW, "client"].contains(&name.as_str()));
                 record
                     .more
                     .extend((record.kind == Kind::Invoke).then(|| ("client".to_owned(), own)));
@@ -67,6 +75,8 @@ fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
             && let Some((name, value)) = mark.take()
         {
             record.more.push((name.to_owned(), Datum::Text(value.to_owned())));
+            let number = |it: u64| Datum::Number(it.try_into().unwrap_or(i64::MAX));
+            record.more.extend(skew.map(|it| (SKEW.to_owned(), number(it))));
         }
         sink.add(&entry);
         heads.extend(head(&queues, number));
@@ -86,6 +96,11 @@ fn read_log(log: &str) -> Result<VecDeque<Entry>, String> {
             return Err(
                 lincheck::history::EventError::ClockGoesBack { time: record.time, before }.into()
             );
+        }
+        // Such a history is ordered by its lines, and may rely on Jepsen's lenient defaults.
+        if matches!(&entry, Entry::Event(record) if jepsen::is_marked(record)) {
+            let text = "a history with Jepsen's conventions cannot be merged";
+            return Err(Problem::Syntax(text.to_owned()));
         }
         entries.push((line, entry));
         Ok(())

@@ -72,6 +72,12 @@ impl ModelName {
         all.into_iter().find(|(model, _)| *model == self).map(|(_, vocabulary)| vocabulary)
     }
 
+    /// Whether the value of an operation is a list of reads and writes.
+    pub(crate) const fn has_steps(self) -> bool {
+        use ModelName::{ListAppend, LongFork, MultiRegister, RwRegister, Versioned};
+        matches!(self, ListAppend | RwRegister | Versioned | MultiRegister | LongFork)
+    }
+
     /// Returns the model's default level for histories in lincheck's own formats.
     pub(crate) const fn level(self) -> LevelName {
         match self {

@@ -1,6 +1,7 @@
 //! Decides how the events of a history are ordered: by their times, or by the lines of the file.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use lincheck::format::datum::Datum;
@@ -18,6 +19,14 @@ pub(crate) enum Order {
 
 /// The field and value with which the first event declares that the file is ordered by time.
 pub(crate) const MARK: (&str, &str) = ("ordered_by", "time");
+
+/// The field in which the first event gives the most nanoseconds by which two clocks may differ.
+pub(crate) const SKEW: &str = "clock_skew";
+
+/// Converts a duration to the unit of a history's times.
+pub(crate) fn nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
 
 /// Returns whether the first event of a history declares that the events are ordered by time.
 pub(crate) fn is_marked(first: &Record) -> bool {

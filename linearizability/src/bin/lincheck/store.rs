@@ -71,12 +71,12 @@ impl TestMap {
         };
         let models = field(":consistency-models");
         let (levels, unknown) =
-            strongest(models.as_ref().and_then(Datum::members).unwrap_or_default());
+            strongest(models.as_ref().and_then(Datum::elements).unwrap_or_default());
         // A long list is abbreviated with `...`.
         let is_whole = |all: &Vec<Datum>| !all.iter().any(|it| matches!(it, Datum::Other(_)));
         Self {
             accounts: field(":accounts")
-                .and_then(|it| Some(it.members()?.to_vec()))
+                .and_then(|it| Some(it.elements()?.to_vec()))
                 .filter(is_whole),
             levels,
             unknown,

@@ -17,7 +17,7 @@ use clap::ValueEnum as _;
 use lincheck::format::datum::Datum;
 use lincheck::format::dialect::Each;
 use lincheck::format::record::{Entry, Record};
-use lincheck::format::{Document, Fault, Format, FormatError, Problem};
+use lincheck::format::{Document, Fault, Format, FormatError, Nodes, Problem};
 use lincheck::levels::isolation::Objects;
 use lincheck::page::Page;
 use lincheck::progress::Progress;
@@ -26,7 +26,8 @@ use lincheck::{Budget, Finding, Operation, Report, ResourceLimits, Shortage};
 
 use crate::assumptions::Assumptions;
 use crate::coverage::Coverage;
-use crate::guess::Sample;
+use crate::fields::Audit;
+use crate::guess::{EVENTS_MIN, Sample};
 use crate::json_origin;
 use crate::names::{LevelName, ModelName, name};
 use crate::order::{self, Clock, Order};
@@ -84,6 +85,8 @@ pub(crate) struct Judged {
     /// Whether the verdict is undecided only because the search that enforces each client's own
     /// order gave up.
     is_tie_open: bool,
+    /// Whether some event names the node that served it.
+    has_nodes: bool,
     pub(crate) page: Option<Page>,
     /// The order of a legal history, or the longest partial one of an illegal history.
     pub(crate) order: Option<Vec<Placed>>,
@@ -101,7 +104,15 @@ pub(crate) struct Placed {
 
 impl Judged {
     fn new(asked: Option<(ModelName, LevelName)>, report: Report) -> Self {
-        Self { asked, report, doubt: None, is_tie_open: false, page: None, order: None }
+        Self {
+            asked,
+            report,
+            doubt: None,
+            is_tie_open: false,
+            has_nodes: false,
+            page: None,
+            order: None,
+        }
     }
 
     /// Creates an undecided answer for a check that gave up after `elapsed`. The pair holds the
@@ -157,6 +168,9 @@ struct Survey {
     must_sort: Cell<bool>,
     /// Whether the input is a concatenation of per-process logs.
     is_joined: Cell<bool>,
+    /// Whether some event is a drain of a queue.
+    has_drain: Cell<bool>,
+    has_nodes: Cell<bool>,
 }
 
 /// Why there is no verdict.
@@ -221,9 +235,14 @@ pub(crate) fn decide(
             .or(level.filter(|it| options.model.is_none_or(|model| model.has(*it)))),
         ..options.clone()
     };
-    source.attempt(options.format, |format| {
-        let pairs = options.pairs_of(format, source);
-        let sample = Sample::of(format, source, pairs.first, (options.model, options.level))?;
+    let judge = |format, pairs, sample: &Sample| {
+        let mut options = options.clone();
+        let given = &mut options.assumptions;
+        given.clock_skew = given.clock_skew.or(sample.clock_skew);
+        if matches!(format, Format::JsonLines | Format::JepsenJson) {
+            given.initial = given.initial.take().map(|it| it.as_json_has_it());
+        }
+        let options = &options;
         let model = options.model.map_or_else(|| sample.model(), Ok)?;
         let follows_test = options.level.is_none() && model.level().is_isolation();
         let at = |level| {
@@ -243,12 +262,35 @@ pub(crate) fn decide(
                 model,
                 level,
             };
-            known.progress.observe(|| asked.settled())
+            known.progress.observe(|| asked.within_skew())
         };
         if follows_test && test_map.levels.len() + test_map.unknown.len() > 0 {
             return by_test_map(test_map, at);
         }
         at(options.level.unwrap_or_else(|| sample.level(model)))
+    };
+    source.attempt(options.format, |format| {
+        let (pairs, given) = (options.pairs_of(format, source), (options.model, options.level));
+        let start = Sample::of(format, source, pairs.first, given, EVENTS_MIN)?;
+        let mut answer = judge(format, pairs, &start);
+        // An operation that changes the model does not fit the model of the start, and so is an error.
+        // Only then is it worth reading a long history twice.
+        if answer.is_err()
+            && start.is_partial
+            && options.model.is_none()
+            && let Ok(whole) = Sample::of(format, source, pairs.first, given, usize::MAX)
+            && whole.model().is_ok_and(|model| Ok(model) != start.model())
+        {
+            answer = judge(format, pairs, &whole);
+        }
+        let mut answer = answer?;
+        if answer.has_nodes && (answer.is_illegal() || answer.page.is_some()) {
+            let nodes = Nodes::read(|each| source.read(format, pairs.first, each));
+            let nodes = nodes.map_err(|error| error.to_string())?;
+            nodes.name_in_report(&mut answer.report);
+            answer.page.iter_mut().for_each(|page| nodes.name_on_page(page));
+        }
+        Ok(answer)
     })
 }
 
@@ -302,6 +344,7 @@ pub(crate) fn model_of(start: &[u8], options: &Options) -> Result<(ModelName, Le
             source,
             options.pairs_of(format, source).first,
             (options.model, options.level),
+            EVENTS_MIN,
         )
     });
     let sample = match options.model {
@@ -405,7 +448,15 @@ impl Asked<'_> {
             ModelName::Set => self.set(),
             ModelName::SetFull if is_linearizable => self.workload(Workload::LinearizableSet),
             ModelName::SetFull => self.workload(Workload::SetFull),
-            ModelName::Queue => self.queue(),
+            ModelName::Queue => match self.queue() {
+                // If the model was only detected, a drain changes it to `total-queue`.
+                Err(Refusal::Unfit(_))
+                    if self.survey.has_drain.get() && self.options.model.is_some() =>
+                {
+                    self.drained_queue()
+                }
+                answer => answer,
+            },
             ModelName::UnorderedQueue => self.unordered_queue(),
             ModelName::TotalQueue => self.workload(Workload::TotalQueue),
             ModelName::Mutex => self.mutex(),
@@ -424,7 +475,8 @@ impl Asked<'_> {
     }
 
     fn done(&self, report: Report) -> Judged {
-        Judged::new(Some((self.model, self.level)), report)
+        let has_nodes = self.survey.has_nodes.get();
+        Judged { has_nodes, ..Judged::new(Some((self.model, self.level)), report) }
     }
 
     /// Changes the verdict of `answer` to undecided, with the given reason.
@@ -471,7 +523,14 @@ impl Asked<'_> {
 
     /// Returns how the events are ordered, if an option or the file specifies it.
     fn order(&self) -> Option<Order> {
-        self.options.assumptions.order.or(self.is_ordered_by_time.then_some(Order::Time))
+        let given = &self.options.assumptions;
+        let is_by_time = self.is_ordered_by_time || given.clock_skew.is_some();
+        given.order.or(is_by_time.then_some(Order::Time))
+    }
+
+    /// Returns the nanoseconds by which the clocks of two clients may differ.
+    fn skew(&self) -> u64 {
+        self.options.assumptions.clock_skew.map_or(0, order::nanoseconds)
     }
 
     /// Calls `each` for every entry of the input, in the order that applies and within the limits.
@@ -479,16 +538,23 @@ impl Asked<'_> {
         let (mut clock, mut coverage, mut previous) =
             (Clock::default(), Coverage::of(self.model, self.is_jepsen), None);
         let by_lines = self.order() == Some(Order::Lines);
+        let declared = &self.options.assumptions.annotations;
+        let mut audit = Audit::new((self.model, self.level), self.is_jepsen, declared);
         let mut take = |line, mut entry| {
             self.limits.look_at(line).map_err(Problem::GivenUp)?;
+            let mut audited = Ok(());
             if let Entry::Event(record) = &mut entry {
+                audited = audit.event(record, line);
+                self.survey.has_drain.update(|it| it || record.f.as_deref() == Some("drain"));
+                self.survey.has_nodes.update(|it| it || record.field("node").is_some());
                 if by_lines {
                     order::place_after(&mut previous, record);
                 }
                 clock.observe(record);
                 coverage.observe(record);
             }
-            each(line, entry)
+            // The reader knows the operation, so its error says more.
+            each(line, entry).and(audited)
         };
         let must_sort =
             self.survey.must_sort.get() || self.is_jepsen && self.order() == Some(Order::Time);
@@ -508,6 +574,7 @@ impl Asked<'_> {
         // Some callers stop reading early on purpose. Their partial results must not replace those
         // of a full pass.
         if read.is_ok() || clock.is_unsorted {
+            clock.has_tie |= self.skew() > 0;
             self.survey.clock.set(clock);
             self.survey.coverage.replace(coverage);
         }
@@ -525,8 +592,12 @@ impl Asked<'_> {
     }
 
     /// Publishes the operation counts once the input has been read, and returns `document`
-    /// unchanged.
-    fn have_read<A>(&self, document: Document<A>) -> Document<A> {
+    /// with each operation made longer by the skew of the clocks.
+    fn have_read<A>(&self, mut document: Document<A>) -> Document<A> {
+        let skew = self.skew();
+        for time in document.operations.iter_mut().filter_map(|it| it.returned.as_mut()) {
+            *time = time.saturating_add(skew);
+        }
         let operations = &document.operations;
         let unknown = operations.iter().filter(|operation| !operation.is_known()).count();
         self.known.operations.get_or_init(|| (operations.len(), unknown));

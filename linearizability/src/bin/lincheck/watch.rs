@@ -9,15 +9,16 @@ use lincheck::explain::{CellFormatter, KeyValueFormatter, ObjectFormatter};
 use lincheck::format::dialect::event;
 use lincheck::format::json_lines::Reader;
 use lincheck::format::record::{Entry, Kind};
-use lincheck::format::{Dialect, Problem, objects, texts};
+use lincheck::format::{Dialect, Problem, jepsen, objects, texts};
 use lincheck::history::Event;
 use lincheck::models::{counter::Counter, mutex::Mutex, queue::Queue, set::Set};
 use lincheck::{Cell, KeyValue, Model, ModelFormatter, Names, Stream, StreamVerdict};
 
 use crate::check::seconds;
 use crate::coverage::{Coverage, Gap, MISSING_KEYS};
+use crate::fields::Audit;
 use crate::input::open;
-use crate::names::{ModelName, name};
+use crate::names::{LevelName, ModelName, name};
 use crate::order::{self, Clock, Order};
 use crate::output::{complain, say};
 
@@ -33,6 +34,10 @@ pub(crate) struct Watch {
     /// How to order events whose times are equal [default: both are checked]
     #[arg(long, value_enum, value_name = "BY")]
     order: Option<Order>,
+    /// Fields that say nothing about what an operation did. Other fields that the model cannot judge
+    /// are refused
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
+    annotations: Vec<String>,
     /// A history in JSON lines, with times in nanoseconds, which is read up to its current end; -
     /// is standard input: use `tail -f FILE | ..` to follow a file
     #[arg(value_name = "FILE", default_value = "-")]
@@ -82,6 +87,7 @@ fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Printout, Stri
         arguments,
         events: 0,
         reader: Reader::default(),
+        audit: None,
         coverage: Coverage::default(),
         clock: Clock::default(),
         previous: None,
@@ -121,6 +127,8 @@ struct Watching<'a> {
     arguments: &'a Watch,
     events: u64,
     reader: Reader,
+    /// `None` before the first event.
+    audit: Option<Audit<'a>>,
     coverage: Coverage,
     clock: Clock,
     /// The time of the last event in the order of the lines.
@@ -147,7 +155,7 @@ impl Watching<'_> {
         say_state: impl Fn(&Names, &M::State) -> String,
     ) -> Result<Printout, String> {
         let expiry = self.arguments.unknown_expires;
-        let nanoseconds = expiry.map(|expiry| u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX));
+        let nanoseconds = expiry.map(order::nanoseconds);
         let mut streams = Streams {
             by_time: Stream::new(model.clone(), nanoseconds),
             by_lines: Stream::new(model, nanoseconds),
@@ -187,6 +195,9 @@ impl Watching<'_> {
         let doubt = match &gap {
             Some(Gap::Fatal(reason)) => Some(reason.clone()),
             _ if self.coverage.has_missing_keys() => Some(MISSING_KEYS.to_owned()),
+            _ if self.clock.steps_back && self.arguments.order != Some(Order::Lines) => Some(
+                "the recorded times step back; use `lincheck check`, or give --order lines".to_owned(),
+            ),
             _ if is_settled || !self.clock.has_tie || is_legal(&strict) => None,
             _ => Some(
                 "some times are equal, and the history is not legal in the order of its lines; --order \
@@ -228,6 +239,15 @@ impl Watching<'_> {
         self.returned.extend((record.kind == Kind::Ok).then_some((process, time)));
         let asked = open.get(&process).map(|(action, line)| (action, *line));
         let event = event(dialect, &record, names, asked)?;
+        if record.field(order::SKEW).is_some_and(|it| it.whole() != Some(0)) {
+            let text = "watch cannot tolerate the clock_skew of this history; use check";
+            return Err(Problem::Syntax(text.to_owned()));
+        }
+        let Watch { model, annotations, .. } = self.arguments;
+        let new = || {
+            Audit::new((*model, LevelName::Linearizable), jepsen::is_marked(&record), annotations)
+        };
+        self.audit.get_or_insert_with(new).event(&mut record, line)?;
         if self.arguments.order != Some(Order::Lines) {
             streams.by_time.event(process, time, line, event.clone())?;
         }

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use rustc_hash::FxHashMap;
+
 use super::anomaly::Class;
 use super::number;
 use crate::format::Fault;
@@ -119,6 +121,8 @@ pub struct History {
     pub(super) objects: Objects,
     /// All transactions, including aborted ones, in the order of invocation.
     pub(super) transactions: Vec<Transaction>,
+    /// The time at which each aborted transaction ended.
+    pub(super) aborts: FxHashMap<usize, u64>,
     pub(super) steps: Vec<Step>,
     pub(super) keys: Vec<Token>,
     /// For each key, the longest list that was read.
@@ -146,6 +150,7 @@ impl History {
         Self {
             objects,
             transactions: Vec::new(),
+            aborts: FxHashMap::default(),
             steps: Vec::new(),
             keys: Vec::new(),
             longest: Vec::new(),
@@ -171,6 +176,16 @@ impl History {
             Call::ReadPrefix(length) => &self.longest[step.key as usize][..length as usize],
             Call::ReadDivergent(index) => &self.divergent[index as usize],
             Call::Write(_) | Call::Read(_) | Call::Unanswered => &[],
+        }
+    }
+
+    /// Lets each transaction return this much later, so that only those that are further apart, or
+    /// in one process, keep their order in real time.
+    pub fn tolerate_skew(&mut self, nanoseconds: u64) {
+        for transaction in &mut self.transactions {
+            if let Ending::Committed(time) = &mut transaction.ending {
+                *time = time.saturating_add(nanoseconds);
+            }
         }
     }
 
@@ -201,6 +216,7 @@ impl History {
             action.push_str(" (aborted)");
         }
         let (process, invoked, returned) = (it.process, it.invoked, it.returned());
+        let returned = returned.or(self.aborts.get(&at).copied());
         Operation { process, action, invoked, returned, index: it.line }
     }
 

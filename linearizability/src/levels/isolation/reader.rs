@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use super::history::{Call, Ending, History, Objects, Step, Transaction};
 use super::{NONE, number};
 use crate::format::datum::Datum;
-use crate::format::dialect::Each;
+use crate::format::dialect::{Each, not_failed};
 use crate::format::record::{Entry, Kind, Record};
 use crate::format::{FormatError, Problem, jepsen};
 use crate::history::EventError;
@@ -21,6 +21,8 @@ struct Reader {
     now: u64,
     /// The open transaction, or [`NONE`], of each process that has invoked one.
     open: FxHashMap<u64, u32>,
+    /// The independent key of each process's open transaction.
+    scopes: FxHashMap<u64, Token>,
     /// The last committed transaction of each process, on each independent key.
     sessions: FxHashMap<(u64, Option<Token>), u32>,
     keys: FxHashMap<(Option<Token>, Token), u32>,
@@ -45,6 +47,7 @@ impl History {
             is_jepsen: None,
             now: 0,
             open: FxHashMap::default(),
+            scopes: FxHashMap::default(),
             sessions: FxHashMap::default(),
             keys: FxHashMap::default(),
             steps: Vec::new(),
@@ -70,9 +73,13 @@ impl Reader {
         if time < before {
             return Err(EventError::ClockGoesBack { time, before }.into());
         }
-        // In lincheck's own formats, the `key` field of a transaction is ignored.
-        let scope = record.key.as_ref().filter(|_| is_jepsen);
-        let scope = scope.and_then(|key| key.any_token(&mut self.history.names));
+        not_failed(record)?;
+        let mut scope = record.key.as_ref().and_then(|key| key.any_token(&mut self.history.names));
+        if kind != Kind::Invoke && !self.scopes.is_empty() {
+            scope = self.scopes.remove(&process).or(scope);
+        } else if kind == Kind::Invoke {
+            self.scopes.extend(scope.map(|key| (process, key)));
+        }
         let at = match (kind, self.open.get(&process).copied()) {
             (Kind::Invoke, None | Some(NONE)) => {
                 let at = self.begin(record, scope, line, time)?;
@@ -97,7 +104,10 @@ impl Reader {
                 self.complete(at, record, scope, is_jepsen)?;
                 Ending::Committed(time)
             }
-            Kind::Fail => Ending::Aborted,
+            Kind::Fail => {
+                self.history.aborts.insert(at as usize, time);
+                Ending::Aborted
+            }
             Kind::Info | Kind::Invoke => Ending::Unknown,
         };
         Ok(())

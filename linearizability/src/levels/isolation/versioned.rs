@@ -21,7 +21,7 @@ use super::history::{
 };
 use super::{NONE, number};
 use crate::format::datum::Datum;
-use crate::format::dialect::Each;
+use crate::format::dialect::{Each, not_failed};
 use crate::format::record::{Entry, Kind, Record};
 use crate::format::{FormatError, Problem};
 use crate::history::{Builder, Event};
@@ -71,6 +71,7 @@ impl History {
         line: usize,
         open: Option<usize>,
     ) -> Result<Event<usize>, Problem> {
+        not_failed(record)?;
         Ok(match (record.kind, open) {
             (Kind::Invoke, _) => {
                 self.versioned.push(operations(record, &mut self.names, false)?);
@@ -101,6 +102,7 @@ impl History {
             }
             (Kind::Fail, Some(at)) => {
                 self.transactions[at].ending = Ending::Aborted;
+                self.aborts.insert(at, record.time);
                 Event::Fail
             }
             // The builder rejects a completion that has no invocation.

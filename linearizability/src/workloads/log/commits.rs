@@ -40,17 +40,24 @@ pub(super) fn check(history: &History, findings: &mut Findings<'_>) {
             if matches!(it.action.steps[..], [Step::Commit { .. }]) {
                 continue;
             }
-            let earlier = reached[..reached.partition_point(|(time, ..)| *time < it.invoked)].last();
+            let earlier =
+                reached[..reached.partition_point(|(time, ..)| *time < it.invoked)].last();
             let (least, by) = earlier.map_or(*own, |(_, least, by)| (*least, *by).max(*own));
             if let Some(least) = least.filter(|least| Some(*least) > offset) {
                 findings.violation_on(key, "nonmonotonic-commit", &[by, at], |_| {
-                    format!("Line {} found a committed offset below {least}, which came first", it.index)
+                    format!(
+                        "Line {} found a committed offset below {least}, which came first",
+                        it.index
+                    )
                 });
             }
             let is_asked = |it| asked.get(&(key, group, it)).is_some_and(|time| *time <= returned);
             if let Some(offset) = offset.filter(|it| !is_asked(*it)) {
                 findings.violation_on(key, "garbage-commit", &[at], |_| {
-                    format!("Line {} found the offset {offset}, which nobody had committed", it.index)
+                    format!(
+                        "Line {} found the offset {offset}, which nobody had committed",
+                        it.index
+                    )
                 });
             }
         }

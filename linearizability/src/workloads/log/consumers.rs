@@ -6,7 +6,7 @@ use super::read::{Batch, Step};
 use super::{Logs, Rebalances, Slot};
 use crate::format::record::Kind;
 use crate::token::Token;
-use crate::workloads::Findings;
+use crate::workloads::{Findings, is_before};
 
 /// Where a consumer is in one log: at some offset from `low` to `high`.
 #[derive(Clone, Copy)]
@@ -107,7 +107,8 @@ impl Walk<'_, '_> {
                     let leaves_group = consumer.is_subscribed && !is_subscription;
                     let start = is_from_start.then_some(Position::exactly(0, at));
                     let start = start.or(leaves_group.then_some(ANYWHERE));
-                    let kept = |key: &Token| (*key, start.unwrap_or_else(|| consumer.position(*key)));
+                    let kept =
+                        |key: &Token| (*key, start.unwrap_or_else(|| consumer.position(*key)));
                     *consumer = Consumer {
                         positions: keys.iter().map(kept).collect(),
                         assigned: (!is_subscription).then(|| keys.iter().copied().collect()),
@@ -129,7 +130,9 @@ impl Walk<'_, '_> {
                     }
                     self.end_poll(consumer, *key, at);
                 }
-                Step::Commit { key, .. } => self.progress.entry(*key).or_default().has_hidden_reads = true,
+                Step::Commit { key, .. } => {
+                    self.progress.entry(*key).or_default().has_hidden_reads = true
+                }
                 Step::Send { .. } | Step::Committed { .. } => {}
             }
         }
@@ -158,11 +161,14 @@ impl Walk<'_, '_> {
         match (call.outcome, key) {
             (Kind::Fail, _) => {}
             (Kind::Ok, _) => {
-                consumer.idle_poll = (key.is_none() && call.polled().next().is_none()).then_some(at);
+                consumer.idle_poll =
+                    (key.is_none() && call.polled().next().is_none()).then_some(at);
             }
             (_, None) => (consumer.unknown_poll, self.has_hidden_reads) = (Some(at), true),
             (_, Some(key)) => {
-                consumer.positions.insert(key, Position { high: u64::MAX, ..consumer.position(key) });
+                consumer
+                    .positions
+                    .insert(key, Position { high: u64::MAX, ..consumer.position(key) });
                 self.progress.entry(key).or_default().has_hidden_reads = true;
             }
         }
@@ -199,7 +205,9 @@ impl Walk<'_, '_> {
             } else {
                 self.findings.violation_on(key, "nonmonotonic-poll", &[position.by, at], |_| {
                     let (line, low) = (it.index, position.low);
-                    format!("Line {line} polled offset {offset}, but its consumer had reached {low}")
+                    format!(
+                        "Line {line} polled offset {offset}, but its consumer had reached {low}"
+                    )
                 });
             }
             let next = offset.saturating_add(1);
@@ -215,7 +223,8 @@ impl Walk<'_, '_> {
     /// Checks a poll that says that a log ends at `position`.
     fn reach_end(&mut self, key: Token, position: Position, at: usize) {
         let invoked = self.logs.history[at].invoked;
-        let beyond = self.logs.logs.get(&key).and_then(|it| it.known_before(position.high, invoked));
+        let beyond =
+            self.logs.logs.get(&key).and_then(|it| it.known_before(position.high, invoked));
         if let Some(beyond) = beyond {
             self.lose(key, beyond, (position.by, at), "reached the end of the log");
         }
@@ -269,8 +278,9 @@ impl Walk<'_, '_> {
                 }
                 let progress = self.progress.entry(key).or_default();
                 let is_hidden = self.has_hidden_reads || progress.has_hidden_reads;
-                let passed = offset.zip(progress.passed).filter(|(it, (to, _))| it < to && !is_hidden);
-                let is_later = |poll: &usize| send.precedes(&history[*poll]);
+                let passed =
+                    offset.zip(progress.passed).filter(|(it, (to, _))| it < to && !is_hidden);
+                let is_later = |poll: &usize| is_before(send, &history[*poll]);
                 let drained = progress.drained.filter(|it| is_later(it) && !is_hidden);
                 let idle = gave_up.get(&key).copied().flatten().filter(is_later);
                 let (kind, poll, instead) = match (passed, drained, idle) {
@@ -284,7 +294,9 @@ impl Walk<'_, '_> {
                 };
                 self.findings.violation_on(key, kind, &[by, poll], |names| {
                     let (send, poll, value) = (send.index, history[poll].index, names.show(value));
-                    format!("Nobody polled {value}, which line {send} sent, and line {poll} {instead}")
+                    format!(
+                        "Nobody polled {value}, which line {send} sent, and line {poll} {instead}"
+                    )
                 });
             }
         }

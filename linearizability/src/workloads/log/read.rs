@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 
 use crate::explain::abbreviate;
 use crate::format::datum::Datum;
-use crate::format::dialect::{Each, same_value, token, unknown_f};
+use crate::format::dialect::{Each, not_failed, same_value, token, unknown_f};
 use crate::format::record::{Kind, Record};
 use crate::format::{Document, FormatError, Problem};
 use crate::history::Operation;
@@ -33,13 +33,35 @@ pub(super) type Batch = (Token, Vec<(u64, Token)>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    Send { key: Token, value: Token, offset: Option<u64> },
+    Send {
+        key: Token,
+        value: Token,
+        offset: Option<u64>,
+    },
     /// A poll of one log, or without a key of all that the consumer has.
-    Poll { key: Option<Token>, batches: Vec<Batch> },
-    Assign { keys: Vec<Token>, is_subscription: bool, is_from_start: bool },
-    Seek { key: Token, offset: u64 },
-    Commit { key: Token, group: Option<Token>, offset: u64 },
-    Committed { key: Token, group: Option<Token>, offset: Option<u64> },
+    Poll {
+        key: Option<Token>,
+        batches: Vec<Batch>,
+    },
+    Assign {
+        keys: Vec<Token>,
+        is_subscription: bool,
+        is_from_start: bool,
+    },
+    Seek {
+        key: Token,
+        offset: u64,
+    },
+    Commit {
+        key: Token,
+        group: Option<Token>,
+        offset: u64,
+    },
+    Committed {
+        key: Token,
+        group: Option<Token>,
+        offset: Option<u64>,
+    },
     Crash,
 }
 
@@ -70,7 +92,8 @@ pub fn read(
     for it in document.operations.iter().filter(|it| it.action.outcome != Kind::Fail) {
         for (key, value, _) in it.action.sends() {
             if let Some(line) = sent.insert((key, value), it.index) {
-                let (key, value) = (document.names.show(key), document.names.show(value));
+                let show = |token| abbreviate(&document.names.show(token).to_string(), WIDTH_MAX);
+                let (key, value) = (show(key), show(value));
                 let text = format!(
                     "{value} is sent to {key} again after line {line}; expected distinct values, so \
                      that a doubled record can be told from a second send"
@@ -151,8 +174,13 @@ impl LogCall {
     }
 
     /// Adds what a completion reports. A transaction that did not commit may report results too.
-    fn complete(it: &mut Operation<Self>, record: &Record, names: &mut Names) -> Result<(), Problem> {
+    fn complete(
+        it: &mut Operation<Self>,
+        record: &Record,
+        names: &mut Names,
+    ) -> Result<(), Problem> {
         let (call, line, is_ok) = (&mut it.action, it.index, record.kind == Kind::Ok);
+        not_failed(record)?;
         call.outcome = record.kind;
         call.is_final |= flag(record, "final?")?;
         if call.is_final && !call.steps.iter().any(|it| matches!(it, Step::Poll { .. })) {
@@ -191,7 +219,9 @@ impl LogCall {
                     return Err(record.wrong("value", "the keys of the invocation"));
                 }
             }
-            (None, Some(Step::Send { .. } | Step::Poll { .. })) if is_ok || *value != Datum::Nil => {
+            (None, Some(Step::Send { .. } | Step::Poll { .. }))
+                if is_ok || *value != Datum::Nil =>
+            {
                 let answers = value.members().filter(|it| it.len() == call.steps.len());
                 let mut pairs = answers.into_iter().flatten().zip(&mut call.steps);
                 if answers.is_none() || !pairs.all(|(it, step)| answer(step, it, is_ok, names)) {
@@ -245,7 +275,7 @@ impl LogCall {
 }
 
 fn keys(list: &Datum, names: &mut Names) -> Option<Vec<Token>> {
-    let members = if *list == Datum::Nil { &[] } else { list.members()? };
+    let members = if *list == Datum::Nil { &[] } else { list.elements()? };
     members.iter().map(|it| account(it, names)).collect()
 }
 
@@ -271,7 +301,9 @@ fn requested(step: &Datum, kind: Kind, names: &mut Names) -> Option<Step> {
     let (name, arguments) = step.members()?.split_first()?;
     match (name.word()?, arguments) {
         ("poll", [] | [Datum::Nil]) => Some(Step::Poll { key: None, batches: Vec::new() }),
-        ("poll", [_]) if kind != Kind::Invoke => Some(Step::Poll { key: None, batches: Vec::new() }),
+        ("poll", [_]) if kind != Kind::Invoke => {
+            Some(Step::Poll { key: None, batches: Vec::new() })
+        }
         ("send", [key, value]) => {
             let value = match value.members() {
                 Some([_, value]) if kind != Kind::Invoke => value,
@@ -291,7 +323,8 @@ fn answer(step: &mut Step, answer: &Datum, is_ok: bool, names: &mut Names) -> bo
         (Step::Poll { .. }, Some("poll"), []) => !is_ok,
         (Step::Poll { .. }, Some("poll"), [Datum::Nil]) => true,
         (Step::Poll { batches, .. }, Some("poll"), [Datum::Map(logs)]) => {
-            let batch = |(key, it): &(Datum, Datum)| Some((account(key, names)?, records(it, names)?));
+            let batch =
+                |(key, it): &(Datum, Datum)| Some((account(key, names)?, records(it, names)?));
             logs.iter().map(batch).collect::<Option<_>>().map(|it| *batches = it).is_some()
         }
         (Step::Send { key, value, offset }, Some("send"), [log, result]) => {

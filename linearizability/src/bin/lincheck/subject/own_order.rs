@@ -12,8 +12,8 @@ use lincheck::format::Document;
 use lincheck::{Model, ModelFormatter, Nature, Operation, Perform};
 
 /// Finds the ties in a history, as pairs of positions. A tie is an operation and the same client's
-/// next operation on the same key, where the second is invoked at exactly the time at which the
-/// first returned.
+/// next operation on the same key, where the second is invoked at the time at which the first
+/// returned, or within the skew of the clocks.
 pub(super) fn ties<M: Model>(history: &[Operation<M::Action>], model: &M) -> Vec<(usize, usize)> {
     let mut last: HashMap<(u64, M::Key), usize> = HashMap::new();
     let mut ties = Vec::new();
@@ -21,7 +21,7 @@ pub(super) fn ties<M: Model>(history: &[Operation<M::Action>], model: &M) -> Vec
         let client = (it.process, model.key(&it.action));
         let before =
             if it.is_known() { last.insert(client, at) } else { last.get(&client).copied() };
-        let before = before.filter(|before| history[*before].returned == Some(it.invoked));
+        let before = before.filter(|before| !history[*before].precedes(it));
         ties.extend(before.map(|before| (before, at)));
     }
     ties
@@ -37,7 +37,7 @@ pub(super) fn keeps(order: &[usize], ties: &[(usize, usize)]) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Ranked<A> {
     action: A,
-    /// The client and the line of a tied operation.
+    /// The client and the position of a tied operation.
     rank: Option<(u64, usize)>,
     /// Whether the outcome is known. An operation of unknown outcome may still take effect after
     /// later operations of its client.
@@ -53,7 +53,7 @@ impl<A: Perform> Perform for Ranked<A> {
 }
 
 /// Converts a history for use with [`OwnOrder`], by labeling each tied operation with its client
-/// and line.
+/// and position.
 pub(super) fn ranked<A: Clone>(
     document: &Document<A>,
     ties: &[(usize, usize)],
@@ -62,7 +62,7 @@ pub(super) fn ranked<A: Clone>(
     let mut operations = super::objects::map(&document.operations, unranked);
     for at in ties.iter().flat_map(|(first, second)| [*first, *second]) {
         let it = &mut operations[at];
-        (it.action.rank, it.action.is_known) = (Some((it.process, it.index)), it.is_known());
+        (it.action.rank, it.action.is_known) = (Some((it.process, at)), it.is_known());
     }
     Document { operations, names: document.names.clone(), faults: document.faults.clone() }
 }
@@ -73,7 +73,7 @@ pub(super) struct OwnOrder<'a, M>(pub(super) &'a M);
 
 impl<M: Model> Model for OwnOrder<'_, M> {
     type Action = Ranked<M::Action>;
-    /// The model's state, and the highest line of each client that has taken effect, sorted by client.
+    /// The model's state, and the highest position of each client that has taken effect, sorted by client.
     type State = (M::State, Vec<(u64, usize)>);
     type Key = M::Key;
 

@@ -26,6 +26,8 @@ pub(super) enum Doubt {
     Release,
     /// The JSON is Jepsen's, whose checks of sets and counters allow stale reads.
     Level,
+    /// A queue with a drain may lose its order.
+    Drain,
     /// The events are not ordered in the given way. The payload is the alternative to check.
     Order(Order),
     /// The pairs in the values do not have the given meaning. The payload is the alternative to
@@ -53,6 +55,11 @@ impl Doubt {
                 "--level linearizable",
                 "whether the file is a Jepsen history, in which reads may be stale",
             ),
+            Self::Drain => (
+                "--model total-queue",
+                "--model queue",
+                "whether the queue must deliver each value once and in order",
+            ),
             Self::Order(Order::Lines) => ("--order time", "--order lines", ORDER),
             Self::Order(Order::Time) => ("--order lines", "--order time", ORDER),
             Self::Pairs(Pairs::Values) => ("--pairs keys", "--pairs values", PAIRS),
@@ -72,6 +79,10 @@ impl Doubt {
                     .model
                     .map(|it| if it == ModelName::Set { ModelName::SetFull } else { it });
             }
+            Self::Drain => {
+                (options.model, options.level) =
+                    (Some(ModelName::Queue), Some(LevelName::Linearizable));
+            }
             Self::Order(order) => options.assumptions.order = Some(order),
             Self::Pairs(pairs) => options.assumptions.pairs = Some(pairs),
         }
@@ -85,9 +96,38 @@ const ORDER: &str =
 const PAIRS: &str = "whether each value [a b] is a key and a value, as with jepsen.independent";
 
 impl Asked<'_> {
+    /// Computes the answer with the skew of the clocks. A history that is legal by its times needs no
+    /// tolerance, and that check is much faster, so it comes first.
+    pub(super) fn within_skew(&self) -> Result<Judged, String> {
+        let Some(skew) = self.options.assumptions.clock_skew.filter(|it| !it.is_zero()) else {
+            return self.settled();
+        };
+        if self.order() == Some(Order::Lines) {
+            return Err(
+                "--order lines ignores the times, so it cannot tolerate a clock skew".to_owned()
+            );
+        }
+        let mut options = self.options.clone();
+        options.assumptions.clock_skew = Some(Duration::ZERO);
+        let limits = &spare(self.options, self.limits, None);
+        let exact =
+            Asked { options: &options, limits, survey: &Survey::default(), ..*self }.settled()?;
+        if exact.is_legal() {
+            return Ok(exact);
+        }
+        let mut answer = self.settled()?;
+        answer.report.notes.push(format!(
+            "by its times the history is {}; to allow for the skew of the clocks, each operation is \
+             taken to return {} s later",
+            exact.report.finding.name(),
+            skew.as_secs_f64()
+        ));
+        Ok(answer)
+    }
+
     /// Computes the answer, then checks the alternative to each assumption behind it. If a verdict
     /// differs, the answer becomes undecided.
-    pub(super) fn settled(&self) -> Result<Judged, String> {
+    fn settled(&self) -> Result<Judged, String> {
         let start = Instant::now();
         let mut answer = self.answer();
         if answer.is_err() && self.survey.clock.get().is_unsorted {
@@ -165,6 +205,9 @@ impl Asked<'_> {
         }
         if is_legal {
             doubts.extend(answer.doubt);
+            let is_given = self.options.model.is_some() || self.options.level.is_some();
+            doubts
+                .extend((self.model == ModelName::TotalQueue && !is_given).then_some(Doubt::Drain));
             let is_guessed = self.format == Format::JepsenJson && self.options.format.is_none();
             let is_weaker =
                 matches!(self.model, ModelName::Set | ModelName::SetFull | ModelName::Counter);

@@ -30,22 +30,6 @@ fn counterexample<'a, A>(answer: &Judged, history: &'a [Operation<A>]) -> Vec<&'
     counterexample.positions.iter().map(|at| &history[*at]).collect()
 }
 
-/// Returns a note with the number of reads that the causal levels and the session guarantees
-/// ignore, if there are any.
-fn ignored_reads_note(history: &[Operation<CellAction>]) -> Option<String> {
-    let removals = history.iter().filter(|it| it.action.wrote() == Some(None));
-    let deleted: BTreeSet<Token> = removals.map(|it| it.action.key).collect();
-    let absent = history.iter().filter(|it| it.is_known() && it.action.saw() == Some(None));
-    let count = absent.filter(|it| deleted.contains(&it.action.key)).count();
-    let reads = if count == 1 { "read" } else { "reads" };
-    (count > 0).then(|| {
-        format!(
-            "this level ignored {count} {reads} of an absent key, because the history deletes that key; \
-             --level sequential judges such reads"
-        )
-    })
-}
-
 impl Asked<'_> {
     pub(super) fn nil_is_unknown(&self) -> bool {
         let is_knossos = self.is_jepsen
@@ -116,9 +100,6 @@ impl Asked<'_> {
         let say =
             |it: &Operation<CellAction>| (formatter.key(&it.action.key), formatter.action(it));
         let mut answer = self.with_page(judge(initial, self.limits), document, say);
-        if answer.is_legal() && self.level != LevelName::Convergence {
-            answer.report.notes.extend(ignored_reads_note(&document.operations));
-        }
         // If a single read is the whole counterexample, it saw a value that was never written. That
         // value may be the initial value.
         let limits = &spare(self.options, self.limits, Some(ALTERNATIVE_TIME));

@@ -15,7 +15,8 @@ use crate::names::{LevelName, name};
 impl Asked<'_> {
     pub(super) fn transactions(&self, objects: Objects) -> Result<Judged, Refusal> {
         let initial = self.options.assumptions.initial();
-        let history = History::read(objects, initial, |each| self.entries(each))?;
+        let mut history = History::read(objects, initial, |each| self.entries(each))?;
+        history.tolerate_skew(self.skew());
         let mut answer = self.isolation(&history)?;
         // If a value is written more than once, only a search can decide, and the search checks
         // strict serializability.
@@ -34,7 +35,9 @@ impl Asked<'_> {
     }
 
     pub(super) fn versioned(&self) -> Result<Judged, Refusal> {
-        self.isolation(&History::read_versioned(|each| self.entries(each))?)
+        let mut history = History::read_versioned(|each| self.entries(each))?;
+        history.tolerate_skew(self.skew());
+        self.isolation(&history)
     }
 
     /// Looks for a value that is read before it is written, and returns a note if the violation

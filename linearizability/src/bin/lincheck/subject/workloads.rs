@@ -1,11 +1,14 @@
 //! Workloads that are judged by an invariant.
 
-use lincheck::Report;
+use lincheck::explain::ObjectFormatter;
 use lincheck::format::Document;
 use lincheck::models::bank::{Bank, BankFormatter};
+use lincheck::models::queue::Queue;
 use lincheck::workloads::log::{self, LogCall};
-use lincheck::workloads::{self, Call, Workload, bank_history};
+use lincheck::workloads::{self, Call, Workload, bank_history, queue_history};
+use lincheck::{Finding, Operation, Report};
 
+use super::objects::map;
 use super::{Asked, Judged, Refusal};
 use crate::names::LevelName;
 
@@ -19,9 +22,32 @@ impl Asked<'_> {
 
     fn invariant(&self, document: &Document<Call>, report: Report) -> Judged {
         let names = &document.names;
-        self.with_page(report, document, |it| {
-            (names.show(it.action.key()).to_string(), Call::words(it, names))
-        })
+        let ended = |it: &Operation<Call>| Operation {
+            returned: it.returned.or(it.action.ended()),
+            ..it.clone()
+        };
+        let page = self.options.page.then(|| {
+            let operations: Vec<_> = document.operations.iter().map(ended).collect();
+            self.empty_page(&report, &document.faults).with_bars(&operations, |it| {
+                (names.show(it.action.key()).to_string(), Call::words(it, names))
+            })
+        });
+        Judged { page, ..self.done(report) }
+    }
+
+    /// Checks a first-in, first-out queue that has drains.
+    pub(super) fn drained_queue(&self) -> Result<Judged, Refusal> {
+        let calls = self.have_read(Workload::OrderedDrains.read(|each| self.entries(each))?);
+        let order = workloads::judge(&calls, Workload::OrderedDrains, None, None);
+        let is_in_real_time = self.level == LevelName::Linearizable;
+        if is_in_real_time && matches!(order.finding, Finding::Illegal { .. }) {
+            return Ok(self.invariant(&calls, order));
+        }
+        let Document { operations, names, faults } = queue_history(&calls);
+        let document = Document { operations: map(&operations, |it| it.0), names, faults };
+        let answer = self.object(&document, &Queue, &ObjectFormatter { names: &document.names });
+        let is_open = is_in_real_time && answer.is_legal() && order.finding.reason().is_some();
+        Ok(if is_open { self.invariant(&calls, order) } else { answer })
     }
 
     pub(super) fn log(&self) -> Result<Judged, Refusal> {
