@@ -213,6 +213,20 @@ fn every_level_in_real_time_tolerates_a_skew_but_not_within_a_process() {
 }
 
 #[test]
+fn a_process_keeps_its_order_across_keys_under_a_skew() {
+    let writes = "0 write 1 :key :x | 0 write 1 :key :y";
+    for (first, second, code) in [(":y > 1", ":x > nil", 1), (":y > nil", ":x > 1", 0)] {
+        let [first, second] = [first, second].map(|it| format!("1 read nil :key {it}"));
+        check(
+            "--nil-reads absent --clock-skew 1",
+            &format!("{writes} | {first} | {second}"),
+            code,
+            "legal",
+        );
+    }
+}
+
+#[test]
 fn a_merged_history_keeps_its_skew() {
     let folder = tempfile::tempdir().unwrap();
     let [one, other, merged] = ["one", "other", "merged"].map(|it| folder.path().join(it));

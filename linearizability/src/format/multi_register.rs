@@ -110,7 +110,7 @@ impl Dialect for Notation {
         let [invoked, done] = [&asked.steps, &steps].map(|it| it.iter().filter(is_write));
         let is_same =
             invoked.clone().count() == done.clone().count() && invoked.zip(done).all(confirms);
-        if !(is_same && is_answered) && !asked.steps.is_empty() {
+        if !(is_same && is_answered || asked.steps.is_empty()) {
             let found = record.value.as_ref().map_or_default(Datum::to_string);
             let invoked = if is_same { "other reads" } else { "other writes" }.to_owned();
             return Err(Problem::Mismatch { field: "value", found, line, invoked });

@@ -100,22 +100,22 @@ struct Search<'a> {
 
 impl<'a> Search<'a> {
     fn new(history: &'a History, initial: CellValue) -> Self {
-        let (mut writes, mut writers) =
+        let (mut writes, mut by_value) =
             (FxHashMap::<_, [Vec<_>; 2]>::default(), FxHashMap::default());
         for (at, it) in history.iter().enumerate() {
             let [all, deletes] = writes.entry(it.action.key).or_default();
             let Some(value) = it.action.wrote() else { continue };
             all.push(at);
             deletes.extend(value.is_none().then_some(at));
-            writers.insert((it.action.key, value), at);
+            by_value.insert((it.action.key, value), at);
         }
         let source = |it: &Operation<CellAction>| {
             let is_blind = matches!(it.action.call, CellCall::Put { .. } | CellCall::Delete);
             // A conditional write of unknown outcome adds no constraints.
             (it.is_known() && !is_blind).then(|| match it.action.saw() {
-                Some(None) if writers.contains_key(&(it.action.key, None)) => (None, true),
+                Some(None) if by_value.contains_key(&(it.action.key, None)) => (None, true),
                 Some(seen) if seen == initial => (None, false),
-                Some(seen) => (writers.get(&(it.action.key, seen)).copied(), false),
+                Some(seen) => (by_value.get(&(it.action.key, seen)).copied(), false),
                 None => (None, true),
             })
         };

@@ -1,5 +1,7 @@
 //! Compares the check of logs with a plain oracle, on histories of a small broker with planted faults.
 
+#![expect(clippy::cast_possible_truncation, reason = "all numbers are small")]
+
 use serde_json::{Value, json};
 
 use super::random::Random;
@@ -63,7 +65,9 @@ fn run(random: &mut Random) -> Vec<Op> {
                 let most = if is_final { records.len() } else { random.below(3) as usize };
                 let new = records.iter().filter(|(key, at, _)| *at >= position[*key as usize]);
                 let polled: Vec<_> = new.take(most).copied().collect();
-                polled.iter().for_each(|(key, at, _)| after[*key as usize] = at + 1);
+                for (key, at, _) in &polled {
+                    after[*key as usize] = at + 1;
+                }
                 if !is_final && random.below(6) == 0 {
                     outcome = "fail";
                 } else {
@@ -138,7 +142,7 @@ fn text(ops: &[Op]) -> String {
         events.extend([asked, answer]);
     }
     events.sort_by_key(|it| it["time"].as_u64());
-    events.iter().map(|it| format!("{it}\n")).collect()
+    events.iter().map(|it| it.to_string() + "\n").collect()
 }
 
 /// Decides a history from the definitions, by comparing everything with everything.

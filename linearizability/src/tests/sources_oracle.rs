@@ -1,5 +1,7 @@
 //! Compares the search for the writes that open reads saw with trying every choice.
 
+#![expect(clippy::cast_possible_truncation, reason = "all numbers are small")]
+
 use super::random::Random;
 use crate::explain::CellFormatter;
 use crate::format::{Document, Vocabulary};

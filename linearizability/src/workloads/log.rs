@@ -78,7 +78,7 @@ impl Log {
 /// The logs that a history describes.
 struct Logs<'a> {
     history: &'a History,
-    logs: BTreeMap<Token, Log>,
+    by_key: BTreeMap<Token, Log>,
     sent: FxHashMap<(Token, Token), Sent>,
     /// Whether each operation took effect, as its outcome or a poll of one of its records shows.
     is_committed: Vec<bool>,
@@ -116,7 +116,7 @@ impl<'a> Logs<'a> {
             }
         }
         let is_committed = history.iter().map(|it| it.action.outcome == Kind::Ok).collect();
-        Self { history, logs: BTreeMap::new(), sent, is_committed }
+        Self { history, by_key: BTreeMap::new(), sent, is_committed }
     }
 
     /// Checks that every polled record comes from a send that can have committed before the poll.
@@ -174,10 +174,10 @@ impl<'a> Logs<'a> {
                 }
                 let since = it.returned.filter(|_| !is_send || it.action.outcome == Kind::Ok);
                 let slot = Slot { offset, value, since: (since.unwrap_or(u64::MAX), at) };
-                self.logs.entry(key).or_default().slots.push(slot);
+                self.by_key.entry(key).or_default().slots.push(slot);
             }
         }
-        for (key, log) in &mut self.logs {
+        for (key, log) in &mut self.by_key {
             log.slots.sort_unstable_by_key(|it| (it.offset, it.since));
             log.slots.dedup_by(|later, first| {
                 if later.offset == first.offset && later.value != first.value {
@@ -212,9 +212,9 @@ impl<'a> Logs<'a> {
                 // A send of unknown outcome may land after the later sends of its process.
                 let is_before = |it: &Slot| it.since.1 == at || self.history[it.since.1].is_known();
                 let last = own.get(&(it.process, key)).copied().filter(is_before);
-                let ahead = last
-                    .filter(|last| last.offset > offset)
-                    .or_else(|| self.logs[&key].known_before(offset.saturating_add(1), it.invoked));
+                let ahead = last.filter(|last| last.offset > offset).or_else(|| {
+                    self.by_key[&key].known_before(offset.saturating_add(1), it.invoked)
+                });
                 own.insert((it.process, key), slot);
                 let Some(ahead) = ahead else { continue };
                 findings.violation_on(key, "nonmonotonic-send", &[ahead.since.1, at], |names| {
@@ -241,7 +241,9 @@ fn check_commit_order(
 ) {
     edges.sort_unstable();
     let mut waits_for = vec![0_usize; history.len()];
-    edges.iter().for_each(|(_, poller, _)| waits_for[*poller] += 1);
+    for (_, poller, _) in &edges {
+        waits_for[*poller] += 1;
+    }
     // For each operation, the latest invocation that it must follow.
     let mut after: Vec<usize> = (0..history.len()).collect();
     let mut ready: Vec<usize> = (0..history.len()).filter(|at| waits_for[*at] == 0).collect();

@@ -1,6 +1,7 @@
 //! Checks one input against its model and level. Turns the bytes into a report and, on request,
 //! an HTML page.
 
+mod across_keys;
 mod bounded;
 mod objects;
 mod own_order;
@@ -240,7 +241,7 @@ pub(crate) fn decide(
         let given = &mut options.assumptions;
         given.clock_skew = given.clock_skew.or(sample.clock_skew);
         if matches!(format, Format::JsonLines | Format::JepsenJson) {
-            given.initial = given.initial.take().map(|it| it.as_json_has_it());
+            given.initial = given.initial.take().map(Datum::as_json_has_it);
         }
         let options = &options;
         let model = options.model.map_or_else(|| sample.model(), Ok)?;

@@ -82,8 +82,8 @@ pub(super) fn check(logs: &Logs<'_>, rebalances: Option<Rebalances>, findings: &
     let mut gave_up = FxHashMap::default();
     for consumer in consumers.values().filter(|it| it.has_rewound) {
         for key in consumer.positions.keys() {
-            let last = gave_up.entry(*key).or_insert(None);
-            *last = consumer.idle_poll.max(*last);
+            let poll = gave_up.entry(*key).or_insert(None);
+            *poll = consumer.idle_poll.max(*poll);
         }
     }
     walk.check_unpolled(&gave_up);
@@ -131,7 +131,7 @@ impl Walk<'_, '_> {
                     self.end_poll(consumer, *key, at);
                 }
                 Step::Commit { key, .. } => {
-                    self.progress.entry(*key).or_default().has_hidden_reads = true
+                    self.progress.entry(*key).or_default().has_hidden_reads = true;
                 }
                 Step::Send { .. } | Step::Committed { .. } => {}
             }
@@ -140,7 +140,9 @@ impl Walk<'_, '_> {
             let all = || consumer.positions.keys().copied().collect();
             let mut keys: Vec<Token> = call.key.map_or_else(all, |key| vec![key]);
             keys.sort_unstable();
-            keys.into_iter().for_each(|key| self.reach_end(key, consumer.position(key), at));
+            for key in keys {
+                self.reach_end(key, consumer.position(key), at);
+            }
         }
         for (key, old) in before.into_iter().rev().filter(|_| !is_ok) {
             let new = consumer.position(key);
@@ -185,7 +187,7 @@ impl Walk<'_, '_> {
         }
         let mut position = consumer.position(key);
         for &(offset, _) in records {
-            let log = self.logs.logs.get(&key);
+            let log = self.logs.by_key.get(&key);
             let next = log.and_then(|log| log.slots.get(log.at(position.high)));
             let skipped = next.filter(|it| it.offset < offset);
             let may_be_moved = consumer.is_subscribed && position.by != at;
@@ -224,7 +226,7 @@ impl Walk<'_, '_> {
     fn reach_end(&mut self, key: Token, position: Position, at: usize) {
         let invoked = self.logs.history[at].invoked;
         let beyond =
-            self.logs.logs.get(&key).and_then(|it| it.known_before(position.high, invoked));
+            self.logs.by_key.get(&key).and_then(|it| it.known_before(position.high, invoked));
         if let Some(beyond) = beyond {
             self.lose(key, beyond, (position.by, at), "reached the end of the log");
         }

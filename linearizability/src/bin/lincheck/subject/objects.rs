@@ -24,6 +24,7 @@ use lincheck::{
     Perform, Report, Ruling, Token,
 };
 
+use super::across_keys;
 use super::own_order::{self, OwnOrder};
 use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Placed, Refusal};
 use crate::assumptions::Release;
@@ -44,6 +45,30 @@ pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> V
 impl Asked<'_> {
     /// Checks a history for linearizability or sequential consistency, depending on the level.
     pub(super) fn object<M: Model>(
+        &self,
+        document: &Document<M::Action>,
+        model: &M,
+        formatter: &impl ModelFormatter<M>,
+    ) -> Judged
+    where
+        M::Action: Perform,
+    {
+        let mut answer = self.key_by_key(document, model, formatter);
+        if self.skew() == 0 || self.level == LevelName::Sequential || !answer.is_legal() {
+            return answer;
+        }
+        let budget = &self.alternative_budget();
+        across_keys::revise(&mut answer.report, document, (model, formatter), budget);
+        if answer.is_legal() {
+            return self.with_orders(answer.report, document, model, formatter);
+        }
+        self.with_page(answer.report, document, |it| {
+            (formatter.key(&model.key(&it.action)), formatter.action(it))
+        })
+    }
+
+    /// Works like `object`, but keeps each client's own order only among its operations on one key.
+    fn key_by_key<M: Model>(
         &self,
         document: &Document<M::Action>,
         model: &M,
