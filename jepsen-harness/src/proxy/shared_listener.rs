@@ -5,11 +5,14 @@
 //! through `/proc`, which lists each connection's socket and each process's sockets.
 
 use std::fs;
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Poll;
 
 use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 
 use super::{State, take};
 
@@ -22,38 +25,65 @@ pub(super) async fn accept(listener: TcpListener, links: Vec<Arc<State>>, dialer
     let Ok(address) = listener.local_addr() else { return };
     let mut connections = 0;
     loop {
-        let Ok((stream, from)) = listener.accept().await else {
+        let Ok(first) = listener.accept().await else {
             tokio::task::yield_now().await;
             continue;
         };
+        // One search serves all connections that are waiting, so the listener cannot fall behind.
+        let mut waiting = vec![first];
+        while let Poll::Ready(Ok(next)) = poll_fn(|it| Poll::Ready(listener.poll_accept(it))).await
+        {
+            waiting.push(next);
+        }
+        let (streams, origins): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+        // Nodes dial a dead peer again and again. On the thread of the proxies, those searches would
+        // delay the other links for so long that no election succeeds.
+        let dialers = Arc::clone(&dialers);
+        let nodes = spawn_blocking(move || dialers_of(&origins, address, &dialers)).await;
         // A connection that is already closed, or does not come from a node, is dropped.
-        let link = dialer(from, address, &dialers).and_then(|node| links.get(node));
-        if let Some(state) = link {
-            connections += 1;
-            take(stream, state, connections);
+        for (stream, node) in streams.into_iter().zip(nodes.unwrap_or_default()) {
+            if let Some(state) = node.and_then(|node| links.get(node)) {
+                connections += 1;
+                take(stream, state, connections);
+            }
         }
     }
 }
 
-/// Returns the node that holds the other end of a connection, either in its own process or in
-/// another process of its process group.
-fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Option<usize> {
-    let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
-    let socket = format!("socket:[{}]", socket_between(&sockets, from.port(), address.port())?);
-    let holds = |process: u32| {
-        let open = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
-        open.into_iter().any(|file| {
-            fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == socket.as_str())
-        })
+/// Returns, for the connection from each of `origins`, the node that holds its other end, either in
+/// its own process or in another process of its process group.
+fn dialers_of(
+    origins: &[SocketAddr],
+    address: SocketAddr,
+    dialers: &[AtomicU32],
+) -> Vec<Option<usize>> {
+    let table = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
+    let socket = |from: &SocketAddr| {
+        socket_between(&table, from.port(), address.port()).map(|it| format!("socket:[{it}]"))
     };
-    let processes: Vec<u32> = dialers.iter().map(|it| it.load(Ordering::Relaxed)).collect();
-    processes.iter().position(|process| *process != 0 && holds(*process)).or_else(|| {
-        fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
-            let process: u32 = entry.file_name().to_str()?.parse().ok()?;
-            let group = group_of(process).filter(|group| *group != 0)?;
-            processes.iter().position(|leader| *leader == group).filter(|_| holds(process))
-        })
-    })
+    let sockets: Vec<Option<String>> = origins.iter().map(socket).collect();
+    let leaders: Vec<u32> = dialers.iter().map(|it| it.load(Ordering::Relaxed)).collect();
+    let members = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(|entry| {
+        let process: u32 = entry.file_name().to_str()?.parse().ok()?;
+        let group = group_of(process).filter(|group| *group != 0 && *group != process)?;
+        Some((leaders.iter().position(|leader| *leader == group)?, process))
+    });
+    let mut nodes = vec![None; origins.len()];
+    for (node, process) in leaders.iter().copied().enumerate().chain(members) {
+        let open = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
+        for target in open.filter_map(|file| fs::read_link(file.path()).ok()) {
+            let is_target = |it: &Option<String>| {
+                it.as_ref().is_some_and(|it| target.as_os_str() == it.as_str())
+            };
+            if let Some(at) = sockets.iter().position(is_target) {
+                nodes[at] = Some(node);
+            }
+        }
+        if nodes.iter().flatten().count() == sockets.iter().flatten().count() {
+            break;
+        }
+    }
+    nodes
 }
 
 fn group_of(process: u32) -> Option<u32> {
@@ -65,16 +95,13 @@ fn group_of(process: u32) -> Option<u32> {
 /// Finds the connection from port `from` to port `to` in the text of `/proc/net/tcp`, and returns
 /// the inode of its socket.
 fn socket_between(sockets: &str, from: u16, to: u16) -> Option<&str> {
-    let port = |field: Option<&str>| {
-        let (_, port) = field?.split_once(':')?;
-        u16::from_str_radix(port, 16).ok()
-    };
-    sockets.lines().find_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let ends = (port(fields.next()), port(fields.next()));
+    // A busy machine has thousands of sockets, so only the lines with the first port are split.
+    let (from, to) = (format!(":{from:04X} "), format!(":{to:04X}"));
+    memchr::memmem::find_iter(sockets.as_bytes(), &from).find_map(|at| {
+        let mut fields = sockets[at + from.len()..].lines().next()?.split_whitespace();
+        fields.next().filter(|remote| remote.ends_with(&to))?;
         // Skip the state, queues, timer, retransmissions, user and timeout to get to the inode.
-        let socket = fields.nth(6)?;
-        (ends == (Some(from), Some(to)) && socket != "0").then_some(socket)
+        fields.nth(6).filter(|socket| *socket != "0")
     })
 }
 
@@ -108,8 +135,8 @@ mod tests {
         let mut other = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let dialers: Vec<AtomicU32> =
             [0, other.id(), std::process::id()].map(AtomicU32::new).into();
-        assert_eq!(dialer(from, address, &dialers), Some(2));
-        assert_eq!(dialer(from, address, &dialers[..2]), None);
+        assert_eq!(dialers_of(&[address, from], address, &dialers), [None, Some(2)]);
+        assert_eq!(dialers_of(&[from], address, &dialers[..2]), [None]);
         drop(other.stdin.take());
         other.wait().unwrap();
     }
