@@ -126,11 +126,12 @@ impl Archive {
 /// Writes `lincheck.json`, from which `lincheck check DIRECTORY` takes each history's model and level.
 pub(crate) fn write_settings<'a>(
     directory: &Path,
-    histories: impl Iterator<Item = (&'a PathBuf, Property)>,
+    histories: impl Iterator<Item = (&'a PathBuf, &'a Property)>,
 ) -> Result<()> {
-    let entry = |(path, Property { data, level }): (&PathBuf, Property)| {
+    let entry = |(path, property): (&PathBuf, &Property)| {
+        let (model, level) = property.names();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        (name, serde_json::json!({"model": data.model(), "level": level}))
+        (name, serde_json::json!({"model": model, "level": level}))
     };
     let text = serde_json::Value::Object(histories.map(entry).collect());
     let file = directory.join("lincheck.json");

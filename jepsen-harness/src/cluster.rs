@@ -1,7 +1,7 @@
 //! A cluster of local processes that can be started, killed, paused, partitioned and healed.
 
 mod etcd;
-mod namespaces;
+pub(crate) mod namespaces;
 pub(crate) mod node;
 pub(crate) mod ports;
 pub(crate) mod view;
@@ -176,7 +176,7 @@ impl Cluster {
             let own = links.get((id + 1) % count, id);
             let dial = |to: usize| links.get(id, to).or(own).map_or(peers[to], Link::address);
             let group: Vec<SocketAddr> = (0..count).map(dial).collect();
-            let runner = namespaces.as_ref().map_or_default(|own| own.runner(id));
+            let runner = namespaces.as_ref().map_or_default(|own| own.entry(id, None));
             let mut settings = settings.to_owned();
             if count > NODES {
                 settings.extend(["zone = \"", ZONES[id % ZONES.len()], "\"\n"]);
@@ -387,6 +387,22 @@ impl Cluster {
         self.agreed(time_limit, NODES / 2 + 1).await
     }
 
+    /// Returns a node other than `absent` that says it leads. In Raft, a node says so only once a
+    /// majority has elected it, so the others need not answer in time too.
+    pub(crate) async fn leader_without(&self, absent: usize) -> Option<usize> {
+        for (at, node) in self.nodes.iter().enumerate().filter(|(at, _)| *at != absent) {
+            if node.status().await.is_some_and(|it| it.role == "leader") {
+                return Some(at);
+            }
+        }
+        None
+    }
+
+    /// Returns whether the nodes are external servers, which the harness does not control.
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
     /// Waits until all three members of the first group agree on a leader.
     ///
     /// # Errors
@@ -397,7 +413,7 @@ impl Cluster {
     }
 
     async fn agreed(&self, time_limit: Duration, voices: usize) -> Result<usize> {
-        if self.nodes.is_empty() {
+        if self.is_foreign() {
             // The leader of external servers is not tracked.
             return Ok(0);
         }

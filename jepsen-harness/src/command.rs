@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::RwLock;
 
 use crate::binaries::{Program, SERVER, find};
 use crate::output;
@@ -80,6 +81,16 @@ pub(crate) fn write_junit(file: &Path, text: &str) -> Result<(), Failure> {
     fs::write(file, text).map_err(|error| {
         Failure::unusable(format!("cannot write --junit {}: {error}", file.display()))
     })
+}
+
+/// Quotes a word for a shell, if it needs that.
+pub(crate) fn quoted(word: &str) -> String {
+    let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=+,./:@".contains(it));
+    if is_plain && !word.is_empty() {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
 }
 
 /// Returns the last of `count` consecutive seeds that start at `first`.
@@ -209,7 +220,7 @@ pub(crate) fn main(program: impl Future<Output = Result<u8, Failure>>) -> ExitCo
                     ExitCode::from(code)
                 }
             },
-            () = interrupted() => {
+            () = interrupted_and_cleaned_up() => {
                 output::tell("interrupted; every node was killed");
                 ExitCode::from(VOID)
             }
@@ -217,7 +228,20 @@ pub(crate) fn main(program: impl Future<Output = Result<u8, Failure>>) -> ExitCo
     })
 }
 
-async fn interrupted() {
+/// A run that must clean up after an interruption holds this lock for reading until it has done so.
+pub(crate) static CLEANUP: RwLock<()> = RwLock::const_new(());
+
+/// Waits for an interruption, and then for the cleanup or a second interruption.
+async fn interrupted_and_cleaned_up() {
+    interrupted().await;
+    tokio::select! {
+        _ = CLEANUP.write() => {}
+        () = interrupted() => {}
+    }
+}
+
+/// Waits until the process is asked to end.
+pub(crate) async fn interrupted() {
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {

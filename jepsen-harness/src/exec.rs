@@ -10,7 +10,10 @@
 //! ```
 
 mod client;
+mod commands;
 mod config;
+mod control;
+mod cuts;
 mod damage;
 mod faults;
 mod load;
@@ -18,6 +21,7 @@ mod nodes;
 mod peers;
 mod preload;
 mod process;
+mod traffic;
 mod workload;
 
 use std::fmt;
@@ -29,14 +33,18 @@ use anyhow::{Context, Result, bail};
 use lincheck::format::FormatError;
 use tokio::time::Instant;
 
+use crate::command;
 use crate::generator::Random;
-use crate::nemesis::schedule;
-use crate::nemesis::{Fault, catalog, injection};
-use crate::outcome::{Claim, Outcome, Recording, faults_row};
+use crate::judge::BrokenModel;
+use crate::nemesis::bite::faults_row;
+use crate::nemesis::schedule::{self, FaultOrder, Timing};
+use crate::nemesis::{Fault, FaultReport, catalog, injection};
+use crate::outcome::{Claim, Outcome, Recording};
+use crate::recorder::Histories;
 use crate::verdict::{Row, Verdict};
 use crate::workload::{Load, Size};
 use config::Config;
-use load::Clients;
+use load::{Clients, Tally};
 use nodes::Nodes;
 use workload::Workload;
 
@@ -69,14 +77,19 @@ pub(crate) struct Choices {
     /// Variables of the form `NAME=VALUE`, each of which replaces or adds an entry of the `env`
     /// table.
     pub(crate) env: Vec<String>,
+    pub(crate) fault_order: Option<FaultOrder>,
+    pub(crate) failover_seconds: Option<u16>,
 }
 
 /// A system with the workloads and faults to test it with.
 #[derive(Debug)]
 pub(crate) struct Test {
-    config: Config,
+    config: &'static Config,
     workloads: Vec<(Workload, Claim)>,
     faults: Vec<Fault>,
+    /// The default faults that this system's file does not allow, each with the reason.
+    left_out: Vec<String>,
+    timing: Timing,
 }
 
 /// The settings for one run of a [`Test`].
@@ -92,6 +105,13 @@ pub(crate) struct Run {
     pub(crate) load: Load,
     /// How many keys a workload uses.
     pub(crate) size: Size,
+}
+
+/// What a run has shown, before its histories are checked.
+struct Observed {
+    findings: Vec<Row>,
+    faults: Vec<FaultReport>,
+    tallies: Vec<Tally>,
 }
 
 /// Returns the name of each workload that this target supports, with a description of its
@@ -116,7 +136,7 @@ impl Test {
         };
         let mut workloads: Vec<(Workload, Claim)> = Vec::new();
         for name in names {
-            let workload = Workload::named(name)?;
+            let workload = Workload::named(name, config)?;
             if !supported.iter().any(|it| it == name) {
                 bail!(
                     "the client does not support {name}; client.workloads has {}",
@@ -127,20 +147,34 @@ impl Test {
                 bail!("the workload {name} is named twice");
             }
             let level = choices.level.as_ref().or(config.levels.get(name));
-            workloads.push((workload, workload.claim(level.map(String::as_str))?));
+            workloads.push((workload, workload.claim(level.map(String::as_str), config)?));
         }
         let given = choices.faults.as_ref().or(config.faults.as_ref());
-        let mut faults =
-            catalog::faults(given.map_or(USUAL_FAULTS, |it| it)).map_err(anyhow::Error::msg)?;
+        let own = config.nemeses()?;
+        let usual = std::iter::once(USUAL_FAULTS).chain(own.iter().map(|it| it.name));
+        let list = given.cloned().unwrap_or_else(|| usual.collect::<Vec<_>>().join(","));
+        let mut faults = catalog::faults_among(&list, &own).map_err(anyhow::Error::msg)?;
+        let mut left_out = Vec::new();
+        if given.is_none() && config.nodes > 1 {
+            let reason =
+                |it: &Fault| Some(format!("{it}, which {}", faults::obstacle(it, config)?));
+            left_out.extend(faults.iter().filter_map(reason));
+        }
         if given.is_none_or(|it| it == "all") {
-            faults.retain(|it| faults::obstacle(it, &config).is_none() && !faults::loses_data(it));
+            let is_own = |it: &Fault| own.contains(&it.parts()[0]);
+            faults.retain(|it| {
+                is_own(it) || faults::obstacle(it, config).is_none() && !faults::loses_data(it)
+            });
         }
         for fault in &faults {
-            if let Some(obstacle) = faults::obstacle(fault, &config) {
+            fault.check_nodes(config.nodes).map_err(anyhow::Error::msg)?;
+            if let Some(obstacle) = faults::obstacle(fault, config) {
                 bail!("the fault {fault} {obstacle}");
             }
         }
-        Ok(Self { config, workloads, faults })
+        let timing = Timing::default().with(config.fault_order, config.node.failover_seconds);
+        let timing = timing.with(choices.fault_order, choices.failover_seconds);
+        Ok(Self { config, workloads, faults, left_out, timing })
     }
 
     /// Returns the faults that are injected in turn.
@@ -167,20 +201,61 @@ impl Test {
             make().with_context(|| format!("cannot make {}", run.directory.display()))?;
         let plural = if self.config.nodes == 1 { "" } else { "s" };
         progress(&format!("starting {} node{plural}", self.config.nodes));
-        let mut nodes = Nodes::start(&self.config, &directory, &self.faults).await?;
-        let (workloads, claims): (Vec<_>, _) = self.workloads.iter().cloned().unzip();
-        let recording = Recording::start(&run.directory, claims)?;
-        let histories = &recording.histories;
+        let claims = self.workloads.iter().map(|(_, claim)| claim.clone()).collect();
+        let mut nodes = Nodes::prepare(self.config, &directory, &self.faults).await?;
+        let recorded = async {
+            nodes.start().await?;
+            let recording = Recording::start(&run.directory, claims)?;
+            let observed = self.drive(&mut nodes, &recording.histories, run, progress).await?;
+            anyhow::Ok((recording, observed))
+        };
+        // Services, firewall rules and mounts outlive the harness, so it cleans up however the run ends.
+        let cleanup = command::CLEANUP.read().await;
+        let recorded = tokio::select! {
+            recorded = recorded => Some(recorded),
+            () = command::interrupted() => None,
+        };
+        nodes.stop().await;
+        drop(cleanup);
+        let Some(recorded) = recorded else { return std::future::pending().await };
+        let (recording, Observed { findings, faults, tallies }) = recorded?;
+        progress("checking the history");
+        let tallies = tallies.iter().map(|it| (it.counts, it.rows(run.load_time)));
+        recording.finish(findings, faults, tallies).map_err(|error| {
+            if error.is::<FormatError>() {
+                Unusable(format!("the clients' replies are no history: {error:#}")).into()
+            } else if error.is::<BrokenModel>() {
+                Unusable(format!("{error:#}")).into()
+            } else {
+                error
+            }
+        })
+    }
+
+    /// Runs the load on nodes that are ready, injects the faults, and reads the final state.
+    async fn drive(
+        &self,
+        nodes: &mut Nodes<'_>,
+        histories: &Histories,
+        run: &Run,
+        progress: &dyn Fn(&str),
+    ) -> Result<Observed> {
         let mut random = Random::new(run.seed);
-        let planned = schedule::plan(&self.faults, run.load_time, self.config.nodes, &mut random);
-        let mut clients = Clients::start(&workloads, run, &nodes, histories, &mut random)?;
+        let planned = schedule::plan(
+            &self.faults,
+            self.timing.order,
+            run.load_time,
+            self.config.nodes,
+            &mut random,
+        );
+        let mut clients = Clients::start(&self.workloads, run, nodes, histories, &mut random)?;
         clients.warm_up().await?;
         progress("load begins");
 
         let (start, mut faults) = (Instant::now(), Vec::new());
         let injected = async {
-            injection::inject(&mut nodes, histories, &planned, start, progress, &mut faults)
-                .await?;
+            let schedule = (&planned[..], self.timing.failover);
+            injection::inject(nodes, histories, schedule, start, progress, &mut faults).await?;
             tokio::time::sleep_until((start + run.load_time).max(Instant::now() + faults::CALM))
                 .await;
             nodes.settle().await
@@ -195,7 +270,7 @@ impl Test {
         }
         if survived.is_ok() {
             let first_fault = planned.first().map_or(healed, |it| start + it.at);
-            survived = clients.await_nodes(&self.config, first_fault, healed).await;
+            survived = clients.await_nodes(self.config, first_fault, healed).await;
         }
         clients.stop().await?;
         let mut findings = Vec::new();
@@ -218,22 +293,18 @@ impl Test {
             }
         }
         let tallies = clients.finish(healed);
-        nodes.stop().await;
         if tallies.iter().all(|it| it.counts.acknowledged == 0) {
             // If no operation ever succeeded, the run is inconclusive rather than a violation.
             for row in &mut findings {
                 row.verdict = Verdict::Void;
             }
         }
-        findings.insert(0, faults_row(&self.faults, self.faults.len(), &planned, &faults));
-        progress("checking the history");
-        let tallies = tallies.iter().map(|it| (it.counts, it.rows(run.load_time)));
-        recording.finish(findings, faults, tallies).map_err(|error| {
-            if error.is::<FormatError>() {
-                Unusable(format!("the clients' replies are no history: {error:#}")).into()
-            } else {
-                error
-            }
-        })
+        let (least, activity) = (self.faults.len(), histories.activity());
+        let mut row = faults_row(&self.faults, least, planned.len(), &faults, &activity);
+        if !self.left_out.is_empty() {
+            row.detail = format!("{}; left out: {}", row.detail, self.left_out.join("; "));
+        }
+        findings.insert(0, row);
+        Ok(Observed { findings, faults, tallies })
     }
 }

@@ -81,17 +81,10 @@ impl Operation {
     /// Returns whether the operation may change any data.
     #[must_use]
     pub(crate) fn writes(&self) -> bool {
-        match self.f {
-            Function::Get | Function::Read => false,
-            Function::Txn => self.fields.contains_key("amount"),
-            Function::Put
-            | Function::PutIf
-            | Function::Delete
-            | Function::Write
-            | Function::Cas
-            | Function::Add
-            | Function::Remove => true,
+        if self.f == Function::Txn {
+            return self.fields.contains_key("amount");
         }
+        !self.f.only_reads()
     }
 
     /// Returns the operation's key, or an empty string if it has none.
@@ -118,7 +111,11 @@ pub(crate) struct Keys {
 struct ActiveKey {
     name: String,
     operations_left: u64,
+    unknown: u32,
 }
+
+/// After this many operations with an unknown outcome, [`Keys::count_unknown`] replaces a key.
+const UNKNOWN_MAX: u32 = 2;
 
 impl Keys {
     /// Creates a set of `keys` active keys, each of which is used for `operations_per_key`
@@ -149,6 +146,17 @@ impl Keys {
         key.name.clone()
     }
 
+    /// Counts an operation with an unknown outcome on a key, and replaces the key after a few. In a
+    /// queue or a stack, each of them multiplies the orders that the checker must try.
+    pub(crate) fn count_unknown(&mut self, name: &str) {
+        if let Some(key) = self.active.iter_mut().find(|it| it.name == name) {
+            key.unknown += 1;
+            if key.unknown >= UNKNOWN_MAX {
+                key.operations_left = 0;
+            }
+        }
+    }
+
     /// Returns every key that was ever active, in order of creation.
     #[must_use]
     pub(crate) fn all(&self) -> Vec<String> {
@@ -157,7 +165,11 @@ impl Keys {
 
     fn fresh(&mut self) -> ActiveKey {
         self.made += 1;
-        ActiveKey { name: key_name(self.made), operations_left: self.operations_per_key }
+        ActiveKey {
+            name: key_name(self.made),
+            operations_left: self.operations_per_key,
+            unknown: 0,
+        }
     }
 }
 

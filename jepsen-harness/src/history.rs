@@ -50,11 +50,25 @@ pub(crate) struct OperationLine {
     pub(crate) fields: Fields,
     /// Nanoseconds since the start of the run.
     pub(crate) time: u64,
-    /// The node to which the request was sent.
+    /// The node to which the request was sent, or the one that the client says has served it.
     pub(crate) node: usize,
     /// Why the operation failed or is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error: Option<String>,
+}
+
+impl OperationLine {
+    /// Returns whether the line acknowledges an operation that has changed data.
+    pub(crate) fn has_written(&self) -> bool {
+        let value = self.fields.get("value").unwrap_or(&Value::Null);
+        let is_idle = self.f == Function::Dequeue && value.is_null()
+            || self.f == Function::Txn
+                && value.as_array().is_none_or(|steps| steps.iter().all(|it| it[0] == "r"));
+        self.stage == Stage::Ok
+            && !self.f.only_reads()
+            && !is_idle
+            && self.fields.get("failed") != Some(&Value::Bool(true))
+    }
 }
 
 /// The named arguments or results of an operation.
@@ -98,6 +112,31 @@ pub(crate) enum Function {
     Remove,
     /// Performs several reads and writes in one transaction.
     Txn,
+    /// Adds a value to a queue.
+    Enqueue,
+    /// Takes a value from a queue.
+    Dequeue,
+    /// Tries to take a lock.
+    Acquire,
+    /// Gives a lock back.
+    Release,
+    /// Appends a record to a log.
+    Send,
+    /// Reads records of a log.
+    Poll,
+    /// An operation of a user's workload that changes nothing.
+    #[serde(untagged)]
+    OwnRead(&'static str),
+    /// An operation of a user's workload that may change data.
+    #[serde(untagged)]
+    OwnWrite(&'static str),
+}
+
+impl Function {
+    /// Returns whether no operation of this kind changes any data.
+    pub(crate) const fn only_reads(self) -> bool {
+        matches!(self, Self::Get | Self::Read | Self::Poll | Self::OwnRead(_))
+    }
 }
 
 /// The condition of a `put_if`.

@@ -22,8 +22,9 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::{Cluster, NODES, Setup};
 use crate::generator::Random;
 use crate::judge;
-use crate::nemesis::schedule::{self, PlannedFault};
-use crate::nemesis::{Effect, Fault, FaultReport, catalog, inject_faults};
+use crate::nemesis::injection::inject;
+use crate::nemesis::schedule::{self, FaultOrder, PlannedFault, Timing};
+use crate::nemesis::{Effect, Fault, FaultReport, bite, catalog};
 use crate::recorder::Histories;
 use crate::verdict::{Row, Verdict};
 use crate::workload::Kind;
@@ -133,8 +134,10 @@ impl Plan {
     }
 
     fn schedule(&self, random: &mut Random) -> Result<Vec<PlannedFault>> {
-        let further = Duration::from_secs(schedule::seconds_min(self.faults.len()));
-        let mut planned = schedule::plan(&self.faults, further, NODES, random);
+        self.faults.iter().try_for_each(|it| it.check_nodes(NODES)).map_err(anyhow::Error::msg)?;
+        let further = schedule::seconds_min(self.faults.iter().map(|it| it.duration));
+        let further = Duration::from_secs(further);
+        let mut planned = schedule::plan(&self.faults, FaultOrder::Random, further, NODES, random);
         let mut at = further;
         for (name, hold) in [("isolate", PARTITION), ("kill", self.outage)] {
             let fault = catalog::faults(name).map_err(anyhow::Error::msg)?.remove(0);
@@ -155,7 +158,8 @@ pub(crate) async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>
     progress("starting three nodes for Dynamo mode");
     let mut cluster = plan.start().await?;
     let history = plan.directory.join("history-strong.jsonl");
-    let settings = std::iter::once((&history, Kind::Item.property()));
+    let property = Kind::Item.property();
+    let settings = std::iter::once((&history, &property));
     crate::archive::write_settings(&plan.directory, settings)?;
     let histories =
         Histories::create(std::slice::from_ref(&history)).context("cannot write the history")?;
@@ -178,9 +182,9 @@ pub(crate) async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>
         }
     }
     let mut faults = Vec::new();
+    let schedule = (&planned[..], Timing::default().failover);
     let survived =
-        inject_faults(&mut cluster, &histories, &planned, Instant::now(), progress, &mut faults)
-            .await;
+        inject(&mut cluster, &histories, schedule, Instant::now(), progress, &mut faults).await;
     sleep(Duration::from_millis(500)).await;
     stop.send_replace(true);
     clients.join_all().await;
@@ -220,7 +224,7 @@ pub(crate) async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>
     }
     histories.of(0).finish().context("cannot write the history")?;
     if plan.workloads.contains(&Workload::Strong) {
-        let report = Kind::Item.property().judge(&history)?;
+        let report = property.judge(&history)?;
         rows.push(judge::row("strong: history is linearizable", &report));
     }
     rows.extend(crate::run::nodes_row(cluster, &[]).await);
@@ -236,7 +240,10 @@ fn faults_row(survived: &Result<()>, faults: &[FaultReport]) -> Row {
     let (verdict, detail) = match (survived, idle) {
         (Err(error), _) => (Verdict::Violated, format!("{error:#}")),
         (Ok(()), Some(fault)) => (Verdict::Void, format!("without effect: {}", fault.title())),
-        (Ok(()), None) => (Verdict::Holds, titles.collect::<Vec<_>>().join(", ")),
+        (Ok(()), None) => match bite::missed_failover(faults) {
+            Some(missed) => (Verdict::Void, missed),
+            None => (Verdict::Holds, titles.collect::<Vec<_>>().join(", ")),
+        },
     };
     Row::new("faults had an effect", verdict, detail)
 }

@@ -4,10 +4,12 @@
 //! and a run is void if any fault had none. After each fault the cluster must recover by itself.
 //! The recovery time is measured, and a failure to recover is a violation.
 
+pub(crate) mod bite;
 pub mod catalog;
-mod clock_and_disk;
+pub(crate) mod clock_and_disk;
 mod corruption;
 pub(crate) mod data_loss;
+mod failover;
 pub(crate) mod injection;
 mod lifecycle;
 mod packet_faults;
@@ -16,14 +18,10 @@ mod process;
 pub(crate) mod scaling;
 pub(crate) mod schedule;
 
-use anyhow::Result;
 use serde::Serialize;
-use tokio::time::Instant;
 
-use crate::cluster::Cluster;
-use crate::nemesis::schedule::PlannedFault;
-use crate::recorder::Histories;
 pub(crate) use catalog::{Fault, Nemesis};
+pub(crate) use failover::Failover;
 pub(crate) use lifecycle::effect_of as link_effect;
 
 /// A record of one injected fault and its effect.
@@ -43,9 +41,32 @@ pub struct FaultReport {
     pub(crate) recovered_ns: u64,
     /// The effect that was measured while the fault was in place.
     pub(crate) effect: Effect,
+    /// Whether another node took over, if the fault put a node out of service that others depend on.
+    pub(crate) failover: Option<Failover>,
+    #[serde(skip)]
+    pub(crate) contact: Contact,
+}
+
+/// What a fault was aimed at and what it touched, which decides whether a run has tested anything.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Contact {
+    /// The fault hit the leader, several nodes at once, or a node without which no write succeeded.
+    pub(crate) is_central: bool,
+    pub(crate) victims: Vec<usize>,
+    /// The victims whose clients got answers while the victim could give none. Those clients use
+    /// other nodes.
+    pub(crate) bypassed: Vec<usize>,
+    pub(crate) aims_at_failover: bool,
+    /// The fault had a duration of its own, so it did not wait for a failover.
+    pub(crate) is_timed: bool,
 }
 
 impl FaultReport {
+    /// Returns whether the fault waited for a failover that did not come.
+    pub(crate) fn has_waited_in_vain(&self) -> bool {
+        matches!(self.failover, Some(Failover::Missed(_))) && !self.contact.is_timed
+    }
+
     /// Returns a readable title that consists of the fault's kind and its node.
     #[must_use]
     pub(crate) fn title(&self) -> String {
@@ -54,7 +75,9 @@ impl FaultReport {
 }
 
 fn title(kind: &str, node: Option<usize>) -> String {
-    node.map_or(kind.to_owned(), |node| format!("{kind} {node}"))
+    let is_named =
+        |node: &usize| kind.split(['+', ':']).any(|it| it.ends_with(&format!("@{node}")));
+    node.filter(|it| !is_named(it)).map_or(kind.to_owned(), |node| format!("{kind} {node}"))
 }
 
 /// The effect that was measured while a fault was in place.
@@ -85,22 +108,6 @@ impl Effect {
             Self::Measured(text) | Self::None(text) => text,
         }
     }
-}
-
-/// Injects the planned faults, timed from `start`, and reports each step to `progress`.
-///
-/// # Errors
-///
-/// If the cluster does not survive: a node does not come back, or no leader appears after a heal.
-pub(crate) async fn inject_faults(
-    cluster: &mut Cluster,
-    histories: &Histories,
-    plan: &[PlannedFault],
-    start: Instant,
-    progress: &dyn Fn(&str),
-    reports: &mut Vec<FaultReport>,
-) -> Result<()> {
-    injection::inject(cluster, histories, plan, start, progress, reports).await
 }
 
 #[cfg(test)]

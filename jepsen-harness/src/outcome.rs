@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 
 use crate::archive::write_settings;
 use crate::history::Line;
-use crate::judge::{self, Property};
-use crate::nemesis::schedule::PlannedFault;
-use crate::nemesis::{Effect, Fault, FaultReport};
+use crate::judge::{self, Drawing, Property};
+use crate::nemesis::FaultReport;
 use crate::recorder::Histories;
 use crate::verdict::{Row, Verdict, overall};
 use crate::workload::Counts;
@@ -51,7 +50,8 @@ impl Outcome {
     #[must_use]
     pub(crate) fn documents(&self) -> Value {
         let one = |workload: &CheckedWorkload| {
-            let CheckedWorkload { claim, counts, counterexample, anomalies, history } = workload;
+            let CheckedWorkload { claim, counts, counterexample, anomalies, history, .. } =
+                workload;
             json!({
                 "workload": claim.name, "operations": counts, "history": history,
                 "counterexample": counterexample, "anomalies": anomalies,
@@ -85,6 +85,8 @@ pub(crate) struct CheckedWorkload {
     pub(crate) anomalies: BTreeSet<String>,
     /// The file with the history.
     pub(crate) history: PathBuf,
+    /// The history on a time line, unless it has nothing to show.
+    pub(crate) drawing: Option<Drawing>,
 }
 
 /// The histories that a run is recording, one for each workload.
@@ -102,7 +104,7 @@ impl Recording {
             _ => directory.join(format!("history-{}.jsonl", claim.name)),
         };
         let paths: Vec<PathBuf> = claims.iter().map(path).collect();
-        write_settings(directory, paths.iter().zip(claims.iter().map(|it| it.property)))?;
+        write_settings(directory, paths.iter().zip(claims.iter().map(|it| &it.property)))?;
         let histories = Histories::create(&paths)
             .with_context(|| format!("cannot write histories to {}", directory.display()))?;
         Ok(Self { histories, claims, paths })
@@ -130,10 +132,11 @@ impl Recording {
             let (claim, history) = (self.claims[place].clone(), self.paths[place].clone());
             let lines = self.histories.of(place).finish();
             let lines = lines.with_context(|| format!("cannot write {}", history.display()))?;
-            let report = claim.property.judge(&history)?;
+            let (report, page) = claim.property.judge_and_draw(&history)?;
             let mut row = judge::row(&claim.promise, &report);
             let counterexample = judge::counterexample(&report);
-            let anomalies: BTreeSet<_> = report.anomalies.into_iter().map(|it| it.name).collect();
+            let anomalies: BTreeSet<_> =
+                report.anomalies.iter().map(|it| it.name.clone()).collect();
             if !anomalies.is_empty() {
                 let holds = row.verdict == Verdict::Holds;
                 let lead = if holds { "allowed at this level" } else { "anomalies" };
@@ -143,80 +146,12 @@ impl Recording {
             outcome.rows.extend(own_rows.into_iter().chain([row]).map(|it| self.label(place, it)));
             outcome.lines.extend(lines);
             outcome.counts = outcome.counts + counts;
-            let checked = CheckedWorkload { claim, counts, counterexample, anomalies, history };
+            let drawing = page.map(|page| Drawing { page, report });
+            let checked =
+                CheckedWorkload { claim, counts, counterexample, anomalies, history, drawing };
             outcome.workloads.push(checked);
         }
         outcome.lines.sort_by_key(Line::time);
         Ok(outcome)
-    }
-}
-
-/// Returns a row that says whether at least `least` faults were injected, and whether each had an
-/// effect.
-pub(crate) fn faults_row(
-    wanted: &[Fault],
-    least: usize,
-    planned: &[PlannedFault],
-    faults: &[FaultReport],
-) -> Row {
-    const PART: &str = "faults had an effect";
-    if wanted.is_empty() {
-        return Row::new(PART, Verdict::Holds, "none was asked for");
-    }
-    let idle: Vec<String> = faults
-        .iter()
-        .filter_map(|fault| match &fault.effect {
-            Effect::None(text) => Some(format!("{}: {text}", fault.title())),
-            Effect::Measured(_) => None,
-        })
-        .collect();
-    if !idle.is_empty() {
-        return Row::new(PART, Verdict::Void, format!("without effect: {}", idle.join("; ")));
-    }
-    let titles: Vec<String> = faults.iter().map(FaultReport::title).collect();
-    let mut detail = format!("{} of {}: {}", faults.len(), planned.len(), titles.join(", "));
-    let spared: Vec<String> = wanted
-        .iter()
-        .map(Fault::to_string)
-        .filter(|name| faults.iter().all(|fault| fault.kind != *name))
-        .collect();
-    if !spared.is_empty() {
-        detail = format!("{detail}; never injected: {}", spared.join(", "));
-    }
-    if faults.len() < least {
-        let detail = format!("{detail}; at least {least} wanted");
-        return Row::new(PART, Verdict::Void, detail);
-    }
-    Row::new(PART, Verdict::Holds, detail)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn row(wanted: &str, injected: &[&str]) -> Row {
-        let faults = crate::nemesis::catalog::faults(wanted).unwrap();
-        let report = |kind: &&str| FaultReport {
-            kind: (*kind).into(),
-            node: None,
-            start_ns: 0,
-            struck_ns: 0,
-            end_ns: 1,
-            recovered_ns: 2,
-            effect: Effect::Measured("measured".into()),
-        };
-        faults_row(&faults, faults.len(), &[], &injected.iter().map(report).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn a_fault_that_was_never_injected_voids_the_run_and_is_named() {
-        let injected = ["kill", "pause+delay", "mute"];
-        assert_eq!(row("kill,pause+delay,mute", &injected).verdict, Verdict::Holds);
-        let void = row("kill,pause+delay,mute", &injected[..1]);
-        assert_eq!(void.verdict, Verdict::Void);
-        let expected = "never injected: pause+delay, mute; at least 3 wanted";
-        assert!(void.detail.ends_with(expected), "{}", void.detail);
-        assert_eq!(row("kill", &[]).verdict, Verdict::Void);
-        assert_eq!(row("none", &[]).verdict, Verdict::Holds);
     }
 }

@@ -5,6 +5,7 @@
 //! arrived. The recorded interval therefore always contains the true one, so the checker never
 //! reports a violation that is only an artifact of recording.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -50,6 +51,49 @@ impl Completion {
     }
 }
 
+/// What the clients have got from each node so far. Times are in nanoseconds since the start of the
+/// run.
+#[derive(Default)]
+pub(crate) struct Activity {
+    /// For each node, the latest invocation of an operation that the node has acknowledged.
+    served: BTreeMap<usize, u64>,
+    /// The same for the writes that took effect.
+    written: BTreeMap<usize, u64>,
+    /// When an operation last ended without success.
+    failed: Option<u64>,
+}
+
+fn raise(times: &mut BTreeMap<usize, u64>, node: usize, time: u64) {
+    let latest = times.entry(node).or_default();
+    *latest = time.max(*latest);
+}
+
+impl Activity {
+    /// Returns whether a node has acknowledged an operation that began at `time` or later.
+    pub(crate) fn has_served_since(&self, node: usize, time: u64) -> bool {
+        self.served.get(&node).is_some_and(|it| *it >= time)
+    }
+
+    /// Returns whether a node has acknowledged a write that began at `time` or later.
+    pub(crate) fn has_written_since(&self, node: usize, time: u64) -> bool {
+        self.written.get(&node).is_some_and(|it| *it >= time)
+    }
+
+    /// Returns a node other than `except` that has acknowledged a write that began at `time` or
+    /// later.
+    pub(crate) fn writer_since(&self, time: u64, except: usize) -> Option<usize> {
+        self.written.iter().find(|(node, it)| **node != except && **it >= time).map(|it| *it.0)
+    }
+
+    pub(crate) fn has_written(&self) -> bool {
+        !self.written.is_empty()
+    }
+
+    pub(crate) fn has_failed_since(&self, time: u64) -> bool {
+        self.failed >= Some(time)
+    }
+}
+
 /// Records one history to a file as it happens.
 pub(crate) struct Recorder {
     start: Instant,
@@ -59,6 +103,9 @@ pub(crate) struct Recorder {
 struct Written {
     file: BufWriter<File>,
     lines: Vec<Line>,
+    /// When the latest operation of each process was invoked.
+    invoked: BTreeMap<Process, u64>,
+    activity: Activity,
     /// The first write error. It is reported at the end, where the caller can handle it.
     error: Option<io::Error>,
 }
@@ -80,7 +127,13 @@ impl Recorder {
     /// If the file cannot be created.
     pub(crate) fn create_at(path: &Path, start: Instant) -> io::Result<Self> {
         let file = BufWriter::new(File::create(path)?);
-        let written = Written { file, lines: Vec::new(), error: None };
+        let written = Written {
+            file,
+            lines: Vec::new(),
+            invoked: BTreeMap::new(),
+            activity: Activity::default(),
+            error: None,
+        };
         Ok(Self { start, written: Mutex::new(written) })
     }
 
@@ -165,6 +218,7 @@ impl Recorder {
         complete(&mut line);
         let mut written = self.lock();
         line.time = self.now();
+        written.observe(&line);
         written.push(Line::Operation(line));
     }
 
@@ -175,6 +229,20 @@ impl Recorder {
 }
 
 impl Written {
+    fn observe(&mut self, line: &OperationLine) {
+        match line.stage {
+            Stage::Invoke => drop(self.invoked.insert(line.process, line.time)),
+            Stage::Fail | Stage::Info => self.activity.failed = Some(line.time),
+            Stage::Ok => {
+                let began = self.invoked.get(&line.process).copied().unwrap_or_default();
+                raise(&mut self.activity.served, line.node, began);
+                if line.has_written() {
+                    raise(&mut self.activity.written, line.node, began);
+                }
+            }
+        }
+    }
+
     fn push(&mut self, line: Line) {
         let written = serde_json::to_writer(&mut self.file, &line)
             .map_err(io::Error::from)
@@ -219,6 +287,18 @@ impl Histories {
     #[must_use]
     pub(crate) fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns what the clients of all workloads have got from each node so far.
+    pub(crate) fn activity(&self) -> Activity {
+        let mut all = Activity::default();
+        for recorder in &self.recorders {
+            let Activity { served, written, failed } = &recorder.lock().activity;
+            served.iter().for_each(|(node, time)| raise(&mut all.served, *node, *time));
+            written.iter().for_each(|(node, time)| raise(&mut all.written, *node, *time));
+            all.failed = all.failed.max(*failed);
+        }
+        all
     }
 
     /// Records in every history that a fault begins or ends now.

@@ -12,6 +12,7 @@ use std::path::Path;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::binaries::invocation;
+use crate::judge::Drawing;
 use crate::nemesis::{Effect, FaultReport};
 use crate::outcome::Outcome;
 use crate::verdict::{Row, Verdict, grouped, overall};
@@ -74,6 +75,7 @@ pub(crate) fn page(report: &Report<'_>) -> Markup {
                         }
                     }
                     @if let Some(outcome) = report.outcome {
+                        (time_lines(outcome))
                         (charts(outcome))
                         (objective(outcome))
                         (availability(outcome))
@@ -128,6 +130,23 @@ fn figures(outcome: &Outcome) -> Markup {
         section class="figures" {
             @for (number, name) in figures {
                 div class="figure" { b { (number) } span { (name) } }
+            }
+        }
+    }
+}
+
+/// Renders `lincheck`'s page of each history in a frame, with the violated ones open.
+fn time_lines(outcome: &Outcome) -> Markup {
+    html! {
+        @for workload in &outcome.workloads {
+            @if let Some(Drawing { page, report }) = &workload.drawing {
+                @let title = format!("Time line of {}", workload.claim.name);
+                section {
+                    details open[workload.counterexample.is_some() || outcome.workloads.len() == 1] {
+                        summary { h2 { (title) } }
+                        iframe title=(title) sandbox="allow-scripts" srcdoc=(page.render(report)) {}
+                    }
+                }
             }
         }
     }
@@ -266,6 +285,7 @@ fn faults(outcome: &Outcome) -> Markup {
                                                 (pill(Verdict::Void)) " " (text)
                                             }
                                         }
+                                        @if let Some(failover) = &fault.failover { "; " (failover.text()) }
                                     }
                                 }
                             }

@@ -14,9 +14,11 @@ use crate::cluster::{
 };
 use crate::flight;
 use crate::generator::Random;
+use crate::nemesis::bite::faults_row;
+use crate::nemesis::injection::inject;
 use crate::nemesis::schedule::{self, PlannedFault};
-use crate::nemesis::{Fault, FaultReport, inject_faults};
-use crate::outcome::{Claim, Outcome, Recording, faults_row};
+use crate::nemesis::{Fault, FaultReport};
+use crate::outcome::{Claim, Outcome, Recording};
 use crate::recorder::Histories;
 use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
@@ -82,6 +84,8 @@ pub(crate) async fn run_scenario(
     scenario: &Scenario,
     progress: &dyn Fn(&str),
 ) -> Result<Outcome> {
+    let nodes = if plan.endpoints.is_empty() { scenario.nodes() } else { plan.endpoints.len() };
+    plan.faults.iter().try_for_each(|it| it.check_nodes(nodes)).map_err(anyhow::Error::msg)?;
     prepare(&plan.directory)?;
     let claims = plan.workloads.iter().copied().map(claim).collect();
     let recording = Recording::start(&plan.directory, claims)?;
@@ -108,7 +112,8 @@ pub(crate) async fn run_scenario(
     progress(&format!("node {leader} leads; load begins"));
 
     let mut random = Random::new(plan.seed);
-    let planned = schedule::plan(&plan.faults, plan.load_time, cluster.size(), &mut random);
+    let planned =
+        schedule::plan(&plan.faults, scenario.timing.order, plan.load_time, nodes, &mut random);
     let mut workloads = start(plan, &prefix, &apis, histories, &mut random);
     let lists = start_lists(plan, scenario, &apis)?;
     let tokens = start_tokens(plan, &apis).await?;
@@ -116,7 +121,8 @@ pub(crate) async fn run_scenario(
     let mut faults = Vec::new();
     let mut findings = Vec::new();
     let tell = || progress(&progress_of(&workloads));
-    let loaded = load(&mut cluster, &tell, histories, &planned, plan, progress, &mut faults);
+    let schedule = (&planned[..], scenario.timing.failover);
+    let loaded = load(&mut cluster, &tell, histories, schedule, plan, progress, &mut faults);
     let survived = loaded.await;
     for workload in &mut workloads {
         workload.stop().await?;
@@ -157,7 +163,13 @@ pub(crate) async fn run_scenario(
     progress("checking the history");
     let operations = workloads.iter().map(|one| operations_row(plan, one)).enumerate();
     let mut rows: Vec<Row> = operations.map(|(place, row)| recording.label(place, row)).collect();
-    rows.push(faults_row(&plan.faults, plan.faults_min, &planned, &faults));
+    rows.push(faults_row(
+        &plan.faults,
+        plan.faults_min,
+        planned.len(),
+        &faults,
+        &histories.activity(),
+    ));
     rows.extend(findings);
     let tally = |one: &Workload| (one.counts(), complaints_row(one).into_iter().collect());
     recording.finish(rows, faults, workloads.iter().map(tally))
@@ -315,14 +327,14 @@ async fn load(
     cluster: &mut Cluster,
     tell: &dyn Fn(),
     histories: &Histories,
-    planned: &[PlannedFault],
+    schedule: (&[PlannedFault], Duration),
     plan: &Plan,
     progress: &dyn Fn(&str),
     faults: &mut Vec<FaultReport>,
 ) -> Result<()> {
     let start = Instant::now();
     let injecting = async {
-        inject_faults(cluster, histories, planned, start, progress, faults).await?;
+        inject(cluster, histories, schedule, start, progress, faults).await?;
         tokio::time::sleep_until(start + plan.load_time).await;
         Ok(())
     };

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::cluster::{NODES, NODES_WITH_PARTITIONS};
+use crate::nemesis::schedule::Timing;
 
 /// Additional settings for a [`crate::run::Plan`]. The default adds nothing, and gives one group
 /// with default settings.
@@ -25,6 +26,8 @@ pub(crate) struct Scenario {
     pub(crate) validates: bool,
     /// The nodes encrypt their data, and their files are searched for the clients' keys after the run.
     pub(crate) encrypted: bool,
+    /// The order of the faults, and how long they wait for a failover.
+    pub(crate) timing: Timing,
 }
 
 impl Scenario {

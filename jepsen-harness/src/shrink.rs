@@ -3,7 +3,13 @@
 //! A seed does not determine the timing, so a smaller run may pass by luck. Each candidate
 //! therefore gets several attempts, and one failure is enough to accept it.
 
-use crate::nemesis::schedule::seconds_min;
+use crate::nemesis::catalog::split_duration;
+use crate::nemesis::schedule;
+
+/// Returns the minimum duration of a load with these faults.
+fn seconds_min(faults: &[String]) -> u64 {
+    schedule::seconds_min(faults.iter().map(|it| split_duration(it).ok()?.1))
+}
 
 /// The settings of a run that the search varies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +33,7 @@ impl Candidate {
     /// injected about as often as before.
     fn with_faults(&self, faults: Vec<String>) -> Self {
         let share = self.seconds * faults.len().max(1) as u64;
-        let seconds = share.div_ceil(self.faults.len() as u64).max(seconds_min(faults.len()));
+        let seconds = share.div_ceil(self.faults.len() as u64).max(seconds_min(&faults));
         Self { workloads: self.workloads.clone(), faults, seconds }
     }
 
@@ -42,13 +48,14 @@ impl Candidate {
         }
         smaller.extend(subsets(&self.faults).into_iter().map(|faults| self.with_faults(faults)));
         for (at, fault) in self.faults.iter().enumerate() {
-            for parts in subsets(&fault.split('+').map(str::to_owned).collect::<Vec<_>>()) {
+            let (names, duration) = fault.split_at(fault.find(':').unwrap_or(fault.len()));
+            for parts in subsets(&names.split('+').map(str::to_owned).collect::<Vec<_>>()) {
                 let mut faults = self.faults.clone();
-                faults[at] = parts.join("+");
+                faults[at] = parts.join("+") + duration;
                 smaller.push(self.with_faults(faults));
             }
         }
-        let least = seconds_min(self.faults.len()).max(1);
+        let least = seconds_min(&self.faults).max(1);
         for seconds in [least, (self.seconds / 2).max(least)] {
             smaller.extend((seconds < self.seconds).then(|| Self { seconds, ..self.clone() }));
         }
@@ -131,7 +138,7 @@ mod tests {
     async fn shrunk(runs_max: u64, fails: impl Fn(&Candidate, u64) -> bool) -> Shrunk {
         let original = candidate("item,set,bank", "pause,kill+delay+lose,mute,isolate,stall", 120);
         let search = shrink(original, 2, runs_max, async |it, attempt| {
-            assert!(it.seconds >= seconds_min(it.faults.len()).max(1), "{it:?}");
+            assert!(it.seconds >= seconds_min(&it.faults).max(1), "{it:?}");
             Ok::<_, ()>(fails(it, attempt))
         });
         search.await.unwrap()

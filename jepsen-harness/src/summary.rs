@@ -125,6 +125,8 @@ mod tests {
             end_ns: 50 * MS,
             recovered_ns: recovered_ms * MS,
             effect: Effect::Measured(String::new()),
+            failover: None,
+            contact: crate::nemesis::Contact::default(),
         };
         let run = |recovered_ms| Outcome {
             rows: Vec::new(),

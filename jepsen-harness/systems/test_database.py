@@ -39,8 +39,9 @@ def run(tmp_path):
         config = config.replace("python3 database.py", start.format("python3 database.py"))
         (tmp_path / "system.toml").write_text(config)
         seconds = int(SECONDS_PER_FAULT * turns * len(faults.split(","))) + 1
+        rate = 900 if workload == "all" else 300
         options = f"--faults {faults} --seconds {seconds} --workload {workload} --env BUG={bug}"
-        command = f"run --target exec --config system.toml --out out --json --clients 6 --rate 300 {options}"
+        command = f"run --target exec --config system.toml --out out --json --clients 6 --rate {rate} {options}"
         done = subprocess.run([JEPSEN, *command.split()], cwd=tmp_path, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stderr if code == 2 else json.loads(done.stdout)["runs"][0]
@@ -54,7 +55,7 @@ def violated(found):
 
 def test_every_workload_passes_under_process_faults(run):
     found = run(0, "kill-all,pause-all,rolling-restart", workload="all", nodes=1)
-    assert len(found["histories"]) == 11
+    assert len(found["histories"]) == 15
 
 
 @pytest.mark.parametrize("workload", ["bank", "rw-register", "list-append"])
@@ -62,6 +63,13 @@ def test_transactions_without_isolation_are_found(run, workload):
     found = run(1, "none", workload=workload, bug="no-isolation", nodes=1)
     assert "history is strict-serializable" in violated(found)
     assert ("every answer is possible" in violated(found)) == (workload == "bank")
+
+
+@pytest.mark.parametrize("workload", ["queue", "queue --level unordered", "queue --level at-least-once", "lock", "log", "stack"])
+def test_a_node_that_forgets_everything_at_a_kill_is_found(run, workload):
+    run(0, "kill", workload=workload, nodes=1)
+    found = run(1, "kill", workload=workload, bug="keeps-no-log", nodes=1, turns=2, settings="lag_seconds = 1")
+    assert any(part.startswith("history") for part in violated(found))
 
 
 def test_every_network_fault_has_an_effect(run):

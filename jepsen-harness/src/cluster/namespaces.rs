@@ -21,7 +21,7 @@ const OWNER: &str = "jepsen ";
 
 /// A network and the namespaces on it. Dropping it removes them.
 #[derive(Debug)]
-pub(super) struct Namespaces {
+pub(crate) struct Namespaces {
     number: u8,
     nodes: usize,
 }
@@ -32,12 +32,10 @@ impl Namespaces {
     /// # Errors
     ///
     /// If the process lacks the privileges, or `ip` is not installed.
-    pub(super) fn make(nodes: usize) -> Result<Self> {
+    pub(crate) fn make(nodes: usize) -> Result<Self> {
         remove_orphans();
-        let number = (0..NETWORKS).find(|number| !has_bridge(*number));
-        let number = number.context("every network of the harness is taken")?;
+        let number = claim_network()?;
         let bridge = bridge(number);
-        ip(&["link", "add", &bridge, "type", "bridge"]).context("a network of its own")?;
         // From here on, dropping `made` cleans up after an error.
         let made = Self { number, nodes };
         ip(&["link", "set", &bridge, "alias", &format!("{OWNER}{}", std::process::id())])?;
@@ -59,7 +57,7 @@ impl Namespaces {
 
     /// Returns the address to which a node's clients connect.
     #[must_use]
-    pub(super) fn api(&self, node: usize) -> SocketAddr {
+    pub(crate) fn api(&self, node: usize) -> SocketAddr {
         self.at(node, API)
     }
 
@@ -74,10 +72,15 @@ impl Namespaces {
         SocketAddr::from(([10, 213, self.number, host], port))
     }
 
-    /// Returns the command prefix that runs a program in a node's namespace.
+    /// Returns the command prefix that runs a program in a node's namespace, as the user and the
+    /// group of `owner` if that is given.
     #[must_use]
-    pub(super) fn runner(&self, node: usize) -> Vec<String> {
-        ["ip", "netns", "exec", &self.name(node)].map(str::to_owned).into()
+    pub(crate) fn entry(&self, node: usize, owner: Option<(u32, u32)>) -> Vec<String> {
+        let mut words = vec!["nsenter".to_owned(), format!("--net=/run/netns/{}", self.name(node))];
+        if let Some((user, group)) = owner {
+            words.extend([format!("--setuid={user}"), format!("--setgid={group}")]);
+        }
+        words
     }
 
     /// Brings a node's network interface up if `is_in` is true, and otherwise takes it down.
@@ -85,7 +88,7 @@ impl Namespaces {
     /// # Errors
     ///
     /// If the `ip` command fails.
-    pub(super) fn plug(&self, node: usize, is_in: bool) -> Result<()> {
+    pub(crate) fn plug(&self, node: usize, is_in: bool) -> Result<()> {
         ip(&["link", "set", &self.name(node), if is_in { "up" } else { "down" }])
     }
 
@@ -100,6 +103,19 @@ impl Drop for Namespaces {
     fn drop(&mut self) {
         remove(self.number, self.nodes);
     }
+}
+
+/// Creates the bridge of a free network, and returns its number.
+fn claim_network() -> Result<u8> {
+    for number in (0..NETWORKS).filter(|number| !has_bridge(*number)) {
+        match ip(&["link", "add", &bridge(number), "type", "bridge"]) {
+            Ok(()) => return Ok(number),
+            // Another run has taken this number meanwhile.
+            Err(_) if has_bridge(number) => {}
+            Err(error) => return Err(error.context("network namespaces need root")),
+        }
+    }
+    bail!("every network of the harness is taken")
 }
 
 fn bridge(number: u8) -> String {
@@ -117,7 +133,7 @@ fn remove_orphans() {
         let alias = std::fs::read_to_string(alias).unwrap_or_default();
         let owner = alias.trim().strip_prefix(OWNER);
         if owner.is_some_and(|process| !Path::new("/proc").join(process).exists()) {
-            remove(number, 16);
+            remove(number, NETWORKS.into());
         }
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::Unusable;
 use super::process::{Process, tail};
+use super::traffic::Locks;
 use crate::generator::Operation;
 use crate::history::{Fields, Function};
 use crate::judge::Data;
@@ -59,7 +60,7 @@ impl Client {
             .stderr(file);
         let mut process =
             Process::spawn_watched(&mut command).with_context(|| format!("cannot start {name}"))?;
-        let pipes = process.child.stdin.take().zip(process.child.stdout.take());
+        let pipes = process.input.take().zip(process.child.stdout.take());
         let (requests, replies) = pipes.context("the client has no pipes")?;
         Ok(Self {
             name,
@@ -72,8 +73,14 @@ impl Client {
         })
     }
 
-    /// Sends one request and waits for its reply.
-    pub(super) async fn ask(&mut self, operation: &Operation, data: Data) -> Result<Reply> {
+    /// Sends one request and waits for its reply. Also returns the node that has served it, if the
+    /// client names one of the system's `nodes`.
+    pub(super) async fn ask(
+        &mut self,
+        operation: &Operation,
+        data: Data,
+        nodes: usize,
+    ) -> Result<(Reply, Option<usize>)> {
         self.last_id += 1;
         let mut request = json!({"id": self.last_id, "f": operation.f});
         for (name, value) in operation
@@ -109,7 +116,7 @@ impl Client {
             Ok(Ok(length)) if length as u64 == REPLY_BYTES_MAX => {
                 "printed a line of more than 16 MiB".to_owned()
             }
-            Ok(Ok(_)) => match reply(&line, self.last_id, operation, data) {
+            Ok(Ok(_)) => match reply(&line, self.last_id, operation, data, nodes) {
                 Ok(reply) => return Ok(reply),
                 Err(expected) => format!(
                     "printed {:?}; expected {expected}",
@@ -132,35 +139,75 @@ fn quoted(text: &str) -> String {
 }
 
 /// Parses a reply. On error, returns a description of what was expected instead.
-fn reply(line: &[u8], id: u64, operation: &Operation, data: Data) -> Result<Reply, String> {
+fn reply(
+    line: &[u8],
+    id: u64,
+    operation: &Operation,
+    data: Data,
+    nodes: usize,
+) -> Result<(Reply, Option<usize>), String> {
     let Ok(Value::Object(reply)) = serde_json::from_slice(line) else {
         return Err("one JSON object on each line; write logs to standard error".to_owned());
     };
     if reply.get("id") != Some(&id.into()) {
         return Err(format!("\"id\": {id}, as in the request"));
     }
+    let node = reply.get("node").filter(|it| !it.is_null()).map(|node| {
+        let node = node.as_u64().and_then(|it| usize::try_from(it).ok()).filter(|it| *it < nodes);
+        node.ok_or_else(|| format!("a \"node\" from 0 to {}", nodes - 1))
+    });
+    Ok((outcome(&reply, operation, data)?, node.transpose()?))
+}
+
+fn outcome(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, String> {
     let error = || match reply.get("error") {
         Some(Value::String(text)) => quoted(text),
         other => quoted(&other.map_or("no reason given".to_owned(), Value::to_string)),
     };
     let (reads, writes) = super::workload::access(operation);
     Ok(Reply::Completion(match reply.get("type").and_then(Value::as_str) {
-        Some("ok") => return answer(&reply, operation, data),
+        Some("ok") if data == Data::Own => Completion::Done(own_answer(reply, operation)?),
+        Some("ok") => return answer(reply, operation, data),
         Some("info") if writes || !reads => Completion::Unknown(error()),
         Some("fail" | "info") => Completion::NoEffect(error()),
         _ => return Err("\"type\": \"ok\", \"fail\" or \"info\"".to_owned()),
     }))
 }
 
+/// Extracts what the model of a user's workload gets of an `ok` reply, which is all but the members
+/// of the protocol.
+fn own_answer(reply: &Fields, operation: &Operation) -> Result<Fields, String> {
+    let mut fields = reply.clone();
+    for (name, asked) in [("f", json!(operation.f)), ("key", json!(operation.key))] {
+        if fields.remove(name).is_some_and(|it| it != asked) {
+            return Err(format!("no member \"{name}\", or that of the request"));
+        }
+    }
+    if let Some(name) = ["process", "time", "index"].iter().find(|it| fields.contains_key(**it)) {
+        return Err(format!("no member \"{name}\", which the history uses itself"));
+    }
+    fields.retain(|name, _| !["id", "type", "node"].contains(&name.as_str()));
+    match fields.get("failed") {
+        None | Some(Value::Bool(true)) => {}
+        Some(Value::Null | Value::Bool(false)) => drop(fields.remove("failed")),
+        Some(_) => return Err("\"failed\": true or false".to_owned()),
+    }
+    fields.entry("value").or_insert(Value::Null);
+    Ok(fields)
+}
+
 /// Extracts the fields of an `ok` reply that belong in the history.
 fn answer(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, String> {
-    let is_conditional = matches!(operation.f, Function::Cas | Function::PutIf);
+    let is_conditional = matches!(
+        operation.f,
+        Function::Cas | Function::PutIf | Function::Acquire | Function::Release
+    );
     let is_refused = match reply.get("failed") {
         None | Some(Value::Null | Value::Bool(false)) => false,
         Some(Value::Bool(true)) if is_conditional => true,
         Some(_) => {
             return Err(
-                "\"failed\": true only for a cas or put_if whose condition did not hold".to_owned()
+                "\"failed\": true only for a cas, put_if, acquire or release whose condition did not hold".to_owned()
             );
         }
     };
@@ -171,9 +218,34 @@ fn answer(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, St
         let subject = operation.key.as_deref().unwrap_or("a transaction");
         Ok(Reply::Garbage(format!("{subject} returned {}", quoted(&value.to_string()))))
     };
-    if is_refused {
+    if is_refused && operation.f == Function::Release {
+        return Ok(Reply::Completion(Completion::NoEffect(Locks::NOT_HELD.to_owned())));
+    } else if is_refused {
         keep("failed");
-        keep("old");
+        if data != Data::Locks {
+            keep("old");
+        }
+    } else if operation.f == Function::Dequeue {
+        match reply.get("value").ok_or("a \"value\", which is null for an empty queue")? {
+            value if value.is_null() || value.is_i64() => keep("value"),
+            other => return garbage(other),
+        }
+    } else if operation.f == Function::Send {
+        match reply.get("offset").ok_or("the \"offset\" of the record")? {
+            offset if is_offset(offset) => keep("offset"),
+            other => return garbage(other),
+        }
+    } else if operation.f == Function::Poll {
+        let expected = "a \"value\" with a pair [offset, value] for each record";
+        let records = reply.get("value").and_then(Value::as_array).ok_or(expected)?;
+        for record in records {
+            match record.as_array().map(Vec::as_slice) {
+                Some([offset, value]) if is_offset(offset) && value.is_i64() => {}
+                Some([_, _]) => return garbage(record),
+                Some(_) | None => return Err(expected.to_owned()),
+            }
+        }
+        keep("value");
     } else if data == Data::Counters && operation.f == Function::Add {
         match reply.get("sum") {
             None | Some(Value::Null) => {}
@@ -214,6 +286,10 @@ fn answer(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, St
     Ok(Reply::Completion(Completion::Done(fields)))
 }
 
+fn is_offset(value: &Value) -> bool {
+    value.as_i64().is_some_and(|it| it >= 0)
+}
+
 fn is_list(value: &Value) -> bool {
     value.as_array().is_some_and(|elements| !elements.contains(&Value::Null))
 }
@@ -248,7 +324,7 @@ mod tests {
     use super::*;
 
     fn read(line: &str, operation: &Operation, data: Data) -> Result<Reply, String> {
-        reply(line.as_bytes(), 7, operation, data)
+        reply(line.as_bytes(), 7, operation, data, 3).map(|(reply, _)| reply)
     }
 
     #[test]
@@ -260,6 +336,7 @@ mod tests {
             ("connecting", &get, "one JSON object"),
             ("[]", &get, "one JSON object"),
             (r#"{"id":6,"type":"ok","value":1}"#, &get, "\"id\": 7"),
+            (r#"{"id":7,"type":"ok","value":1,"node":3}"#, &get, "from 0 to 2"),
             (r#"{"id":7,"type":"done"}"#, &get, "\"type\""),
             (r#"{"id":7,"type":"ok"}"#, &get, "null for an absent key"),
             (r#"{"id":7,"type":"ok","value":1,"failed":true}"#, &get, "only for a cas"),

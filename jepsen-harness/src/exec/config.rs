@@ -5,11 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustix::process::Signal;
 use serde::Deserialize;
 
+use super::traffic::OwnWorkload;
 use super::workload::Workload;
+use crate::nemesis::Nemesis;
+use crate::nemesis::catalog::{self, Commands, Harm};
+use crate::nemesis::schedule::FaultOrder;
 
 /// The maximum number of nodes. It is limited because each pair of nodes has two links, and each
 /// link needs a listening socket.
@@ -22,6 +26,13 @@ pub(super) struct Config {
     pub(super) nodes: usize,
     /// The default faults, for a run that specifies none.
     pub(super) faults: Option<String>,
+    pub(super) fault_order: Option<FaultOrder>,
+    /// The user's own faults, by name.
+    #[serde(default)]
+    pub(super) fault: BTreeMap<String, OwnFault>,
+    /// The user's own workloads, by name.
+    #[serde(default)]
+    pub(super) workload: BTreeMap<String, OwnWorkload>,
     pub(super) node: Node,
     pub(super) client: Client,
     /// The level at which to check each workload, where it differs from the workload's default.
@@ -71,12 +82,116 @@ pub(super) struct Node {
     pub(super) log_file: Option<String>,
     /// The user that runs the node's commands if the harness is root.
     pub(super) user: Option<String>,
+    pub(super) failover_seconds: Option<u16>,
+    /// The name or the address of each node's host, if the nodes are not on this machine's loopback.
+    pub(super) hosts: Option<Vec<String>>,
+    /// A local command that opens a shell on the node's host, and passes its standard input on.
+    pub(super) shell: Option<String>,
+    /// If this command is given, the node is a service that `start` only launches.
+    pub(super) kill: Option<String>,
+    pub(super) stop: Option<String>,
+    pub(super) pause: Option<String>,
+    pub(super) resume: Option<String>,
+    /// The commands that drop the node's packets to another node, let them pass again, and test that.
+    pub(super) cut: Option<String>,
+    pub(super) mend: Option<String>,
+    pub(super) reaches: Option<String>,
+    #[serde(default)]
+    pub(super) network: Network,
+    #[serde(default)]
+    pub(super) disk: Disk,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Network {
+    #[default]
+    Proxies,
+    Namespaces,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Disk {
+    #[default]
+    Directory,
+    /// Each data directory is a file system on a loop device, whose power can be cut.
+    Loop,
+}
+
+impl Node {
+    /// Returns whether the nodes share this machine's loopback, where proxies link them.
+    pub(super) fn has_proxies(&self) -> bool {
+        self.hosts.is_none() && self.network == Network::Proxies
+    }
+
+    /// Returns whether the harness runs the servers as its own processes, and thus has their files.
+    pub(super) const fn is_local(&self) -> bool {
+        self.shell.is_none() && self.kill.is_none()
+    }
+
+    /// Refuses the settings that would have no effect, or that lack another.
+    fn validate_place(&self, nodes: usize) -> Result<()> {
+        if let Some(hosts) = &self.hosts {
+            ensure!(hosts.len() == nodes, "node.hosts has {} hosts for {nodes} nodes", hosts.len());
+        }
+        let (is_service, has_namespaces) =
+            (self.kill.is_some(), self.network == Network::Namespaces);
+        let can_probe = has_namespaces || self.shell.is_some() || self.reaches.is_some();
+        let has_cuts = self.cut.is_some() || has_namespaces;
+        let rules = [
+            (self.stop.is_some() && !is_service, "node.stop needs node.kill"),
+            (self.pause.is_some() && !is_service, "node.pause needs node.kill"),
+            (
+                self.pause.is_some() != self.resume.is_some(),
+                "node.pause and node.resume go together",
+            ),
+            (self.pause.is_some() && self.ready.is_none(), "node.pause needs node.ready"),
+            (self.cut.is_some() != self.mend.is_some(), "node.cut and node.mend go together"),
+            (self.cut.is_some() && self.has_proxies(), "node.cut needs node.hosts"),
+            (self.cut.is_some() && !can_probe, "node.cut needs node.shell or node.reaches"),
+            (self.reaches.is_some() && !has_cuts, "node.reaches needs node.cut"),
+            (
+                has_namespaces && (self.hosts.is_some() || self.shell.is_some()),
+                "node.network = \"namespaces\" excludes node.hosts and node.shell",
+            ),
+            (
+                self.disk == Disk::Loop && self.shell.is_some(),
+                "node.disk = \"loop\" excludes node.shell",
+            ),
+            (
+                self.user.is_some() && self.shell.is_some(),
+                "node.user has no effect with node.shell; name the user in that command",
+            ),
+            (
+                self.shared_addresses && !(self.has_proxies() && self.is_local()),
+                "node.shared_addresses is only for local processes that are linked by proxies",
+            ),
+        ];
+        rules.iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, rule)| bail!(*rule))
+    }
+}
+
+/// A table `[fault.NAME]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OwnFault {
+    pub(super) inject: String,
+    pub(super) heal: Option<String>,
+    /// A command that succeeds while the fault is in effect.
+    pub(super) check: Option<String>,
+    target: Option<String>,
+    #[serde(default)]
+    kill: bool,
+    #[serde(default)]
+    failover: bool,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Client {
     pub(super) command: String,
+    #[serde(default)]
     pub(super) workloads: Vec<String>,
     #[serde(default = "ten")]
     pub(super) hang_seconds: u16,
@@ -115,8 +230,9 @@ const fn thirty() -> u16 {
 
 impl Config {
     /// Reads and validates a configuration file. `env` holds additional variables, each as
-    /// `NAME=VALUE`.
-    pub(super) fn read(file: &Path, env: &[String]) -> Result<Self> {
+    /// `NAME=VALUE`. The result is never freed, so that the names in it can stand beside those of the
+    /// built-in faults and workloads.
+    pub(super) fn read(file: &Path, env: &[String]) -> Result<&'static Self> {
         let mut config: Self = toml::from_str(&fs::read_to_string(file)?)?;
         config.directory = std::path::absolute(file)?.parent().context("it is no file")?.into();
         for variable in env {
@@ -125,8 +241,44 @@ impl Config {
                 .with_context(|| format!("--env {variable} is not NAME=VALUE"))?;
             config.env.insert(name.to_owned(), value.to_owned());
         }
+        let unlisted = config.workload.keys().filter(|it| !config.client.workloads.contains(it));
+        config.client.workloads.extend(unlisted.cloned().collect::<Vec<_>>());
+        let config = Box::leak(Box::new(config));
         config.validate()?;
         Ok(config)
+    }
+
+    /// Returns the user's own faults as nemeses.
+    pub(super) fn nemeses(&'static self) -> Result<Vec<&'static Nemesis>> {
+        let nemesis = |(name, fault): (&'static String, &OwnFault)| {
+            let victim = fault.target.as_deref().unwrap_or("any").parse();
+            let victim = victim.map_err(|error| anyhow!("fault.{name}.target: {error}"))?;
+            let (kills, fails_over, is_checked) =
+                (fault.kill, fault.failover, fault.check.is_some());
+            let harm = Harm::Commands(Commands { kills, fails_over, is_checked });
+            Ok(&*Box::leak(Box::new(Nemesis { name, victim, harm, does: "", measured: "" })))
+        };
+        self.fault.iter().map(nemesis).collect()
+    }
+
+    /// Checks the names of the user's own faults and workloads, and the requests of the latter.
+    fn validate_own(&self) -> Result<()> {
+        let faults = self.fault.keys().map(|it| ("fault", it, catalog::named(it).is_some()));
+        let is_ready = |name: &String| Workload::ALL.iter().any(|it| it.name == name);
+        let workloads = self.workload.keys().map(|it| ("workload", it, is_ready(it)));
+        for (table, name, is_taken) in faults.chain(workloads) {
+            let is_fit = |it: char| it.is_ascii_alphanumeric() || "-_".contains(it);
+            ensure!(
+                !name.is_empty() && name.chars().all(is_fit),
+                "the {table} {name:?} must have a name of letters, digits, - and _"
+            );
+            let is_taken = is_taken || ["all", "none"].contains(&name.as_str());
+            ensure!(!is_taken, "{table}.{name} has a name that the harness uses; choose another");
+        }
+        for (name, workload) in &self.workload {
+            workload.validate().with_context(|| format!("workload.{name}"))?;
+        }
+        Ok(())
     }
 
     /// Returns how long a node may take to become ready, which is also the time limit for any other
@@ -135,7 +287,7 @@ impl Config {
         Duration::from_secs(self.node.start_seconds.into())
     }
 
-    fn validate(&self) -> Result<()> {
+    fn validate(&'static self) -> Result<()> {
         let Self { nodes, node, client, .. } = self;
         ensure!((1..=NODES_MAX).contains(nodes), "nodes is {nodes}; expected 1 to {NODES_MAX}");
         ensure!(!node.start.trim().is_empty(), "node.start is empty");
@@ -146,7 +298,9 @@ impl Config {
             !(node.peers_use_client_port && node.peer_ports.is_some()),
             "node.peer_ports has no effect with node.peers_use_client_port"
         );
-        let mut taken = BTreeSet::from([0]);
+        node.validate_place(*nodes)?;
+        self.validate_own()?;
+        let mut taken = BTreeSet::new();
         let main = [("ports", &node.ports), ("peer_ports", &node.peer_ports)];
         let main =
             main.into_iter().filter_map(|(name, ports)| Some((name.to_owned(), ports.as_ref()?)));
@@ -159,7 +313,21 @@ impl Config {
                 "node.{name} has {} ports for {nodes} nodes",
                 ports.len()
             );
-            if let Some(port) = ports.iter().find(|port| !taken.insert(**port)) {
+            // Nodes on different hosts may use the same port.
+            let host = |id: usize| match &node.hosts {
+                Some(hosts) => hosts[id].clone(),
+                None => {
+                    if node.has_proxies() {
+                        String::new()
+                    } else {
+                        id.to_string()
+                    }
+                }
+            };
+            let mut ports = ports.iter().enumerate();
+            if let Some((_, port)) =
+                ports.find(|(id, port)| **port == 0 || !taken.insert((host(*id), **port)))
+            {
                 bail!("node.{name} has {port}; expected distinct ports from 1 to 65535");
             }
         }
@@ -179,11 +347,11 @@ impl Config {
             );
         }
         for name in &client.workloads {
-            Workload::named(name).context("client.workloads")?;
+            Workload::named(name, self).context("client.workloads")?;
         }
         for (name, level) in &self.levels {
             ensure!(client.workloads.contains(name), "levels.{name} is not among client.workloads");
-            Workload::named(name)?.claim(Some(level))?;
+            Workload::named(name, self)?.claim(Some(level), self)?;
         }
         let is_name = |name: &&String| {
             !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')

@@ -14,13 +14,14 @@ use super::Run;
 use super::client::{Client, Reply};
 use super::config::Config;
 use super::nodes::Nodes;
+use super::traffic::{Sequel, Traffic};
 use super::workload::{Workload, access};
 use crate::generator::{Operation, Random};
 use crate::judge::Data;
+use crate::outcome::Claim;
 use crate::recorder::{Completion, Histories, Recorder};
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::Counts;
-use crate::workload::script::Script;
 
 /// How long a client pauses after an operation that did not succeed.
 const PAUSE: Duration = Duration::from_millis(25);
@@ -87,7 +88,7 @@ impl Tally {
 /// The state that the clients of one workload share.
 struct State {
     name: &'static str,
-    script: Box<dyn Script>,
+    traffic: Box<dyn Traffic>,
     tally: Tally,
     processes: u64,
     /// The number of clients that have not yet sent their first reply.
@@ -103,12 +104,19 @@ struct Worker {
     state: Arc<Mutex<State>>,
     recorder: Arc<Recorder>,
     client: Client,
+    /// The client's number.
+    number: usize,
     node: usize,
+    node_count: usize,
     /// The client's process id in the history. The client takes a new id after an operation with an
     /// unknown outcome.
     process: Option<u64>,
     /// Whether the client's latest reply was a set that lacks an acknowledged element.
     is_behind: bool,
+    /// During the final requests, the time until which a replica may catch up.
+    caught_up: Option<Instant>,
+    /// What follows the latest of the final requests.
+    sequel: Sequel,
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
@@ -127,11 +135,7 @@ impl Worker {
         while !*stop.borrow() {
             let mut next =
                 Instant::now() + Duration::from_micros(random.below(2 * interval_us + 1));
-            let operation = if only_reads {
-                lock(&self.state).script.read()
-            } else {
-                lock(&self.state).script.next()
-            };
+            let operation = lock(&self.state).traffic.next(self.number, only_reads);
             if !self.perform(&operation).await? {
                 next = next.max(Instant::now() + PAUSE);
             }
@@ -151,18 +155,27 @@ impl Worker {
             // histories.
             self.place as u64 * 10_000_000 + state.processes - 1
         });
-        let scoped = self.workload.scoped(operation);
-        let began = Instant::now();
+        let mut scoped = self.workload.scoped(operation);
+        let (began, data, request) = (Instant::now(), self.workload.data, scoped.clone());
+        if data == Data::Locks {
+            // The checker knows the holder of a lock by its process, and has no use for the token.
+            scoped.fields.clear();
+        }
         self.recorder.invoke(process, self.node, &scoped);
-        let (completion, garbage) = match self.client.ask(&scoped, self.workload.data).await? {
+        let (reply, named_node) = self.client.ask(&request, data, self.node_count).await?;
+        let (mut completion, garbage) = match reply {
             Reply::Completion(completion) => (completion, None),
             Reply::Garbage(text) => (Completion::Unknown(text.clone()), Some(text)),
         };
-        self.recorder.complete(process, self.node, &scoped, &completion);
+        self.sequel = Sequel::Done;
+        if let (Some(caught_up), Completion::Done(reply)) = (self.caught_up, &mut completion) {
+            self.sequel = lock(&self.state).traffic.sequel(operation, reply, began >= caught_up);
+        }
+        self.recorder.complete(process, named_node.unwrap_or(self.node), &scoped, &completion);
         let is_answered = garbage.is_some() || matches!(completion, Completion::Done(_));
-        let State { script, tally, added, .. } = &mut *lock(&self.state);
-        script.observe(operation, &completion);
-        tally.complaint = tally.complaint.take().or(garbage).or_else(|| script.complaints().pop());
+        let State { traffic, tally, added, .. } = &mut *lock(&self.state);
+        let complaint = traffic.observe(self.number, operation, &completion);
+        tally.complaint = tally.complaint.take().or(garbage).or(complaint);
         self.is_behind = false;
         if !is_answered {
             tally.refused.insert(self.node, began);
@@ -183,7 +196,7 @@ impl Worker {
                 served.1 = served.1.max(began);
                 let (reads, writes) = access(operation);
                 tally.counts.acknowledged += 1;
-                tally.has_read |= reads;
+                tally.has_read |= reads || !self.workload.has_reads();
                 tally.writes += u64::from(writes && !fields.contains_key("failed"));
                 tally.silent_nodes.remove(&self.node);
             }
@@ -194,7 +207,8 @@ impl Worker {
             Completion::Unknown(error) => {
                 tally.counts.unknown += 1;
                 tally.last_error = Some(error);
-                self.process = None;
+                // The holder of a lock must stay the same process, so that it can release the lock.
+                self.process = self.process.filter(|_| data == Data::Locks);
             }
         }
         Ok(is_answered)
@@ -212,7 +226,7 @@ pub(super) struct Clients {
 impl Clients {
     /// Starts each workload's share of the clients, and at least one for each node.
     pub(super) fn start(
-        workloads: &[Workload],
+        workloads: &[(Workload, Claim)],
         run: &Run,
         nodes: &Nodes<'_>,
         histories: &Histories,
@@ -224,11 +238,13 @@ impl Clients {
         let interval_us = 1_000_000 * (count * workloads.len()) as u64 / run.load.rate.max(1);
         let time_limit =
             run.load.timeout + Duration::from_secs(nodes.config.client.hang_seconds.into());
-        for (place, workload) in workloads.iter().copied().enumerate() {
-            let script = workload.script(Random::new(random.draw()), run.size);
+        for (place, (workload, claim)) in workloads.iter().enumerate() {
+            let workload = *workload;
+            let traffic =
+                workload.traffic(claim.property.level, Random::new(random.draw()), run.size);
             let state = Arc::new(Mutex::new(State {
                 name: workload.name,
-                script,
+                traffic,
                 tally: Tally { silent_nodes: (0..nodes.all.len()).collect(), ..Tally::default() },
                 processes: 0,
                 starting: count,
@@ -248,9 +264,13 @@ impl Clients {
                     state,
                     recorder,
                     client,
+                    number,
                     node,
+                    node_count: nodes.all.len(),
                     process: None,
                     is_behind: false,
+                    caught_up: None,
+                    sequel: Sequel::Done,
                 };
                 let only_reads = own / nodes.all.len() % READER_EACH == 1;
                 let random = Random::new(random.draw());
@@ -371,20 +391,28 @@ impl Clients {
     pub(super) async fn read_all(&mut self, lag: Duration) -> Result<Option<Row>> {
         const PART: &str = "final reads after the heal";
         self.idle.sort_by_key(|worker| worker.node);
-        let (mut count, mut caught_up) = (0, None);
+        let mut count = 0;
         for (place, state) in self.states.iter().enumerate() {
             let mut workers: Vec<&mut Worker> =
                 self.idle.iter_mut().filter(|it| it.place == place).collect();
             if lock(state).tally.counts.acknowledged == 0 {
                 continue;
             }
-            let (reads, mut turn) = (lock(state).script.last(), 0);
-            for read in reads {
-                let deadline = Instant::now() + FINAL_READ_MAX;
+            let (reads, mut turn) = (lock(state).traffic.last(), 0);
+            let caught_up = Instant::now() + lag;
+            workers.iter_mut().for_each(|it| it.caught_up = Some(caught_up));
+            for mut read in reads {
+                let mut deadline = Instant::now() + FINAL_READ_MAX;
                 loop {
                     turn = (turn + 1) % workers.len();
                     if workers[turn].perform(&read).await? {
-                        break;
+                        match &workers[turn].sequel {
+                            Sequel::Done => break,
+                            Sequel::Next(next) => read = next.clone(),
+                            Sequel::Again => tokio::time::sleep(PAUSE).await,
+                        }
+                        deadline = Instant::now() + FINAL_READ_MAX;
+                        continue;
                     }
                     if Instant::now() >= deadline {
                         let tally = &lock(state).tally;
@@ -407,8 +435,7 @@ impl Clients {
                     }
                 }
                 if workers[0].workload.data == Data::GrowingSets {
-                    let deadline = *caught_up.get_or_insert_with(|| Instant::now() + lag);
-                    await_replicas(&mut workers, &read, deadline).await?;
+                    await_replicas(&mut workers, &read, caught_up).await?;
                 }
                 count += 1;
             }

@@ -1,14 +1,12 @@
 //! The nodes of a system that is described by commands, and the links between them.
 
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
-use std::io::Write as _;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::fs::{self, File};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::sync::atomic::AtomicU32;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail};
 use tokio::net::TcpStream;
@@ -16,28 +14,40 @@ use tokio::process::Command;
 use tokio::time::{Instant, timeout};
 
 use super::Unusable;
-use super::config::Config;
+use super::commands::Call;
+use super::config::{Config, Disk, Network};
+use super::faults::needs_library;
 use super::peers::Peers;
 use super::preload::Preload;
 use super::process::{Process, tail};
+use crate::cluster::namespaces::Namespaces;
 use crate::cluster::ports;
 use crate::nemesis::Fault;
+use crate::nemesis::clock_and_disk::device::Device;
 use crate::proxy::{Dialers, Link, Links};
 
 /// The interval for polling a node that is not ready.
-const POLL: Duration = Duration::from_millis(50);
+pub(super) const POLL: Duration = Duration::from_millis(50);
 /// The time after which a `ready` or `leader` command is treated as having failed.
-const QUESTION_MAX: Duration = Duration::from_secs(5);
+pub(super) const QUESTION_MAX: Duration = Duration::from_secs(5);
 
 pub(super) type Variables = Vec<(String, OsString)>;
 
 pub(super) struct Node {
+    /// The command `start`, or the shell that runs it on another host. A service has none.
     pub(super) process: Option<Process>,
+    /// Whether the node was started, and not killed or stopped since.
+    pub(super) is_up: bool,
+    /// How often the node was started.
+    pub(super) starts: u32,
     pub(super) data: PathBuf,
+    /// The directory that the harness has made for the node on another host.
+    pub(super) remote_home: Option<String>,
+    pub(super) device: Option<Device>,
     pub(super) preload: Option<Preload>,
     pub(super) log: PathBuf,
-    address: SocketAddr,
-    variables: Variables,
+    pub(super) address: SocketAddr,
+    pub(super) variables: Variables,
 }
 
 pub(super) struct Nodes<'a> {
@@ -46,89 +56,90 @@ pub(super) struct Nodes<'a> {
     pub(super) links: Peers,
     pub(super) client_links: Option<Links>,
     pub(super) directory: PathBuf,
-    dialers: Dialers,
+    pub(super) dialers: Dialers,
     /// The user and the group that run the nodes' commands, if they are not the harness's.
-    owner: Option<(u32, u32)>,
+    pub(super) owner: Option<(u32, u32)>,
+    /// The calls that take back the faults that are in effect, in the order of the faults.
+    pub(super) undos: Vec<Call>,
+    /// This field is last, so that the namespaces are removed after the nodes are killed.
+    pub(super) namespaces: Option<Namespaces>,
 }
 
 impl<'a> Nodes<'a> {
-    /// Sets up and starts every node, waits until all are ready, and initializes the cluster.
-    pub(super) async fn start(
+    /// Prepares the ports, the links and the local directories. No command of the file runs yet.
+    pub(super) async fn prepare(
         config: &'a Config,
         directory: &Path,
         faults: &[Fault],
     ) -> Result<Self> {
-        let (addresses, peers) = addresses(config)?;
+        let has_namespaces = config.node.network == Network::Namespaces;
+        let namespaces = has_namespaces.then(|| Namespaces::make(config.nodes));
+        let namespaces = namespaces.transpose().map_err(unusable)?;
+        let (addresses, peers) = addresses(config, namespaces.as_ref())?;
         let dialers: Dialers = Arc::new(addresses.iter().map(|_| AtomicU32::new(0)).collect());
-        let links = Peers::open(peers, config.node.shared_addresses, &dialers).await?;
+        let links = Peers::open(peers, &config.node, &dialers).await?;
         let mut client_links = None;
         if faults.iter().any(Fault::concerns_clients) {
             let links = Links::outside(&addresses).await;
             client_links = Some(links.context("cannot open a port for clients")?.opaque());
         }
         let owner = owner(config)?;
-        let library = faults
-            .iter()
-            .any(Fault::is_injected)
-            .then(|| Preload::compile(directory))
-            .transpose()?;
+        let is_preloaded = faults.iter().flat_map(Fault::parts).any(|it| needs_library(it, config));
+        let library = is_preloaded.then(|| Preload::compile(directory)).transpose()?;
         let mut all = Vec::new();
         for (id, address) in addresses.iter().copied().enumerate() {
-            let (data, log) =
-                (directory.join(format!("data-{id}")), directory.join(format!("node-{id}.log")));
-            let make = || {
-                if data.exists() {
-                    fs::remove_dir_all(&data)?;
-                }
-                fs::create_dir(&data)?;
-                File::create(&log)?;
-                std::os::unix::fs::chown(&data, owner.map(|it| it.0), owner.map(|it| it.1))
-            };
-            make().with_context(|| format!("cannot make {}", data.display()))?;
+            let log = directory.join(format!("node-{id}.log"));
+            File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
             let mut variables = node_variables(id, &addresses);
             variables.extend(links.variables(id));
+            if let Some(hosts) = &config.node.hosts {
+                // `ssh` looks up keys and settings by the name, so it must not be resolved.
+                variables.push(("NODE_HOST".into(), hosts[id].clone().into()));
+            }
+            let (mut data, mut device) = (directory.join(format!("data-{id}")), None);
+            if config.node.shell.is_some() {
+                data = remote_home(id).join("data");
+            } else {
+                device = make_data(&data, config.node.disk, owner)?;
+            }
             variables.push(("DATA_DIR".into(), data.clone().into()));
             let preload =
                 library.as_ref().map(|it| Preload::new(it, id, &data, owner)).transpose()?;
-            all.push(Node { process: None, data, preload, log, address, variables });
+            let (process, is_up, starts, remote_home) = Default::default();
+            all.push(Node {
+                process,
+                is_up,
+                starts,
+                data,
+                remote_home,
+                device,
+                preload,
+                log,
+                address,
+                variables,
+            });
         }
-        let directory = directory.to_owned();
-        let mut nodes = Self { config, all, links, client_links, directory, dialers, owner };
-        for id in 0..config.nodes {
-            nodes.hook("setup", config.node.setup.as_deref(), id, "").await?;
+        let (directory, undos) = (directory.to_owned(), Vec::new());
+        Ok(Self { config, all, links, client_links, directory, dialers, owner, undos, namespaces })
+    }
+
+    /// Sets up and starts every node, waits until all are ready, and initializes the cluster.
+    pub(super) async fn start(&mut self) -> Result<()> {
+        let node = &self.config.node;
+        for id in 0..self.all.len() {
+            if node.shell.is_some() {
+                let script = "mkdir \"${DATA_DIR%/*}\" \"$DATA_DIR\"";
+                self.run(&Call::new("node.shell", script, id)).await?;
+                self.all[id].remote_home =
+                    self.all[id].data.parent().map(|it| it.display().to_string());
+            }
+            self.hook("setup", node.setup.as_deref(), id, "").await?;
         }
-        nodes.start_stopped().await?;
+        self.start_stopped().await?;
         // Run `init` before waiting for a leader, because a cluster may have none until it is
         // initialized.
-        nodes.hook("init", config.node.init.as_deref(), 0, "").await?;
-        nodes.settle().await?;
-        Ok(nodes)
-    }
-
-    fn shell(&self, script: &str, variables: &Variables) -> Command {
-        let mut command = Command::new("sh");
-        command.arg("-c").arg(script).current_dir(&self.config.directory).stdin(Stdio::null());
-        command.envs(&self.config.env).envs(variables.iter().cloned());
-        command
-    }
-
-    /// Builds a shell command in the environment of node `id`. If `logged` is given, the output is
-    /// appended to the node's log under that heading.
-    fn command(&self, script: &str, id: usize, logged: Option<&str>) -> Result<Command> {
-        let node = &self.all[id];
-        let mut command = self.shell(script, &node.variables);
-        if let Some((user, group)) = self.owner {
-            command.uid(user).gid(group);
-        }
-        if let Some(name) = logged {
-            let log = OpenOptions::new().append(true).open(&node.log);
-            let mut log = log.with_context(|| format!("cannot write {}", node.log.display()))?;
-            writeln!(log, "--- {name} of node {id}")?;
-            command.stdout(log.try_clone()?).stderr(log);
-        } else {
-            command.stdout(Stdio::null()).stderr(Stdio::null());
-        }
-        Ok(command)
+        self.hook("init", node.init.as_deref(), 0, "").await?;
+        self.settle().await
     }
 
     /// Builds the command that runs a client of this node.
@@ -136,53 +147,15 @@ impl<'a> Nodes<'a> {
         let link = |id| self.client_links.as_ref().and_then(|links| links.get(id, id));
         let address = |(id, node): (usize, &Node)| link(id).map_or(node.address, Link::address);
         let addresses: Vec<SocketAddr> = self.all.iter().enumerate().map(address).collect();
-        self.shell(&self.config.client.command, &node_variables(node, &addresses))
-    }
-
-    /// Runs a hook from the configuration, if it is set. Returns an error if the hook fails or
-    /// times out.
-    pub(super) async fn hook(
-        &self,
-        name: &str,
-        script: Option<&str>,
-        id: usize,
-        fault: &str,
-    ) -> Result<()> {
-        let Some(script) = script else { return Ok(()) };
-        let mut command = self.command(script, id, Some(name))?;
-        let mut process = Process::spawn(command.env("FAULT", fault)).context("cannot start sh")?;
-        let outcome = match timeout(self.config.start_time(), process.child.wait()).await {
-            Ok(Ok(status)) if status.success() => return Ok(()),
-            Ok(status) => format!("failed ({})", status?),
-            Err(_) => format!("did not finish within {} s", self.config.start_time().as_secs()),
-        };
-        Err(Unusable(format!("node.{name} {outcome} for node {id}; {}", tail(&self.all[id].log)))
-            .into())
-    }
-
-    /// Runs a command for node `id`, and returns whether it succeeds within `QUESTION_MAX`.
-    async fn ask(&self, script: &str, id: usize, logged: Option<&str>) -> Result<bool> {
-        let mut process =
-            Process::spawn(&mut self.command(script, id, logged)?).context("cannot start sh")?;
-        let status = timeout(QUESTION_MAX, process.child.wait()).await;
-        Ok(status.ok().transpose()?.is_some_and(|status| status.success()))
-    }
-
-    pub(super) fn spawn(&mut self, id: usize) -> Result<()> {
-        let mut command = self.command(&self.config.node.start, id, Some("start"))?;
-        self.all[id].preload.iter().for_each(|preload| preload.apply(&mut command));
-        let process = Process::spawn_watched(&mut command)
-            .with_context(|| format!("cannot start node {id}"))?;
-        self.dialers[id].store(process.id(), Ordering::Relaxed);
-        self.all[id].process = Some(process);
-        Ok(())
+        self.shell(&[], &self.config.client.command, &node_variables(node, &addresses))
     }
 
     /// Starts every node that is down, all at once, and waits until those are ready.
     pub(super) async fn start_stopped(&mut self) -> Result<()> {
-        let stopped: Vec<usize> =
-            (0..self.all.len()).filter(|id| self.all[*id].process.is_none()).collect();
-        stopped.iter().try_for_each(|id| self.spawn(*id))?;
+        let stopped: Vec<usize> = (0..self.all.len()).filter(|id| !self.all[*id].is_up).collect();
+        for id in &stopped {
+            self.spawn(*id).await?;
+        }
         for id in stopped {
             self.ready(id).await?;
         }
@@ -194,14 +167,17 @@ impl<'a> Nodes<'a> {
         let deadline = Instant::now() + self.config.start_time();
         loop {
             let is_last = Instant::now() >= deadline;
-            let is_ready = match &self.config.node.ready {
-                Some(script) => self.ask(script, id, is_last.then_some("ready")).await?,
-                None => TcpStream::connect(self.all[id].address).await.is_ok(),
+            let is_ready = if let Some(script) = &self.config.node.ready {
+                let call = Call { is_logged: is_last, ..Call::new("node.ready", script, id) };
+                self.ask(call, QUESTION_MAX).await?
+            } else {
+                let connected = timeout(QUESTION_MAX, TcpStream::connect(self.all[id].address));
+                connected.await.is_ok_and(|it| it.is_ok())
             };
             let node = &mut self.all[id];
             if let Some(status) = node.process.as_mut().and_then(Process::exit) {
                 let hint = if status.success() {
-                    ", but node.start must stay in the foreground"
+                    ", but node.start must stay in the foreground, unless node.kill is given"
                 } else {
                     ""
                 };
@@ -230,78 +206,62 @@ impl<'a> Nodes<'a> {
         self.leader().await.map(drop)
     }
 
-    /// Waits until the `leader` command succeeds on some node, and returns that node. Returns node
-    /// 0 if there is no `leader` command.
-    pub(super) async fn leader(&self) -> Result<usize> {
-        let Some(script) = &self.config.node.leader else { return Ok(0) };
-        let deadline = Instant::now() + self.config.start_time();
-        while Instant::now() < deadline {
-            for id in (0..self.all.len()).filter(|id| self.all[*id].process.is_some()) {
-                if self.ask(script, id, None).await? {
-                    return Ok(id);
-                }
+    /// Returns the nodes, other than `except`, on which the command `leader` succeeds.
+    pub(super) async fn claimants(&self, except: Option<usize>) -> Result<Vec<usize>> {
+        let Some(script) = &self.config.node.leader else { return Ok(Vec::new()) };
+        let asked = (0..self.all.len()).filter(|id| self.all[*id].is_up && Some(*id) != except);
+        let calls: Vec<Call> =
+            asked.map(|id| Call::new("node.leader", script, id).quiet()).collect();
+        let answers = self.ask_all(&calls, QUESTION_MAX).await?;
+        Ok(calls.iter().zip(answers).filter(|(_, leads)| *leads).map(|(it, _)| it.node).collect())
+    }
+
+    /// Waits until the command `leader` succeeds on some node, and returns that node. Returns `None`
+    /// if there is no such command.
+    pub(super) async fn leader(&self) -> Result<Option<usize>> {
+        if self.config.node.leader.is_none() {
+            return Ok(None);
+        }
+        let start = Instant::now();
+        while start.elapsed() < self.config.start_time() {
+            // A deposed leader may claim to lead for a while, so several claims get time to settle.
+            let patience = QUESTION_MAX.min(self.config.start_time()) / 2;
+            match self.claimants(None).await?[..] {
+                [leader] => return Ok(Some(leader)),
+                [first, ..] if start.elapsed() >= patience => return Ok(Some(first)),
+                _ => tokio::time::sleep(POLL).await,
             }
-            tokio::time::sleep(POLL).await;
         }
         bail!("node.leader succeeds on no node after {} s", self.config.start_time().as_secs())
     }
+}
 
-    /// Kills these nodes together, and returns how many processes they had.
-    pub(super) async fn kill(&mut self, victims: &[usize]) -> Result<usize> {
-        let mut dying: Vec<Process> =
-            victims.iter().filter_map(|id| self.all[*id].process.take()).collect();
-        let count = dying.iter_mut().map(Process::kill).sum();
-        for process in &mut dying {
-            if !process.ended(self.config.start_time()).await {
-                bail!("a node outlived SIGKILL by {} s", self.config.start_time().as_secs());
-            }
-        }
-        for id in victims {
-            self.ensure_down(*id).await?;
-        }
-        Ok(count)
-    }
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn unusable(error: anyhow::Error) -> Unusable {
+    Unusable(format!("{error:#}"))
+}
 
-    /// Checks that a node has stopped listening after its processes ended. Otherwise its server
-    /// runs outside those processes, and faults would not reach it.
-    async fn ensure_down(&self, id: usize) -> Result<()> {
-        let address = self.all[id].address;
-        if let Ok(Err(_)) = timeout(QUESTION_MAX, TcpStream::connect(address)).await {
-            return Ok(());
-        }
-        Err(Unusable(format!(
-            "node {id} still listens at {address} after its processes ended; node.start must run the \
-             server itself, and not through a daemon such as Docker or systemd"
-        ))
-        .into())
-    }
+/// Returns a new name for the directory of a node on another host.
+fn remote_home(id: usize) -> PathBuf {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    format!("/var/tmp/jepsen-{now}-{}-{id}", std::process::id()).into()
+}
 
-    /// Asks a node to stop, and waits until it has.
-    pub(super) async fn terminate(&mut self, id: usize) -> Result<()> {
-        let Some(mut process) = self.all[id].process.take() else { return Ok(()) };
-        process.signal_group(self.config.node.stop_signal.into());
-        if !process.ended(self.config.start_time()).await {
-            let seconds = self.config.start_time().as_secs();
-            bail!("node {id} did not stop within {seconds} s of node.stop_signal");
-        }
-        self.ensure_down(id).await
+/// Makes an empty data directory. Returns its device, if it is to have one.
+fn make_data(data: &Path, disk: Disk, owner: Option<(u32, u32)>) -> Result<Option<Device>> {
+    let context = || format!("cannot make {}", data.display());
+    Device::remove_orphan(data).with_context(context)?;
+    if data.exists() {
+        fs::remove_dir_all(data).with_context(context)?;
     }
-
-    /// Stops every node, and kills any that do not stop in time.
-    pub(super) async fn stop(mut self) {
-        let mut processes: Vec<Process> =
-            self.all.iter_mut().filter_map(|it| it.process.take()).collect();
-        for process in &mut processes {
-            process.signal_group(self.config.node.stop_signal.into());
-        }
-        let deadline = Instant::now() + QUESTION_MAX;
-        for process in &mut processes {
-            if !process.ended(deadline.saturating_duration_since(Instant::now())).await {
-                process.kill();
-                process.ended(QUESTION_MAX).await;
-            }
-        }
-    }
+    fs::create_dir(data).with_context(context)?;
+    let device =
+        (disk == Disk::Loop).then(|| Device::attach(data)).transpose().map_err(unusable)?;
+    std::os::unix::fs::chown(data, owner.map(|it| it.0), owner.map(|it| it.1))
+        .with_context(context)?;
+    // The empty directory must survive a power loss as it is now.
+    File::open(data).and_then(|it| if device.is_some() { it.sync_all() } else { Ok(()) })?;
+    Ok(device)
 }
 
 /// A list of port names, each with the address of that port on every node.
@@ -309,7 +269,7 @@ type Named = Vec<(String, Vec<SocketAddr>)>;
 
 /// Returns the addresses on which each node listens for clients, and for its peers. The first peer
 /// port has an empty name.
-fn addresses(config: &Config) -> Result<(Vec<SocketAddr>, Named)> {
+fn addresses(config: &Config, namespaces: Option<&Namespaces>) -> Result<(Vec<SocketAddr>, Named)> {
     let node = &config.node;
     let main = [&node.ports, &node.peer_ports].map(|it| ("", it.as_deref().unwrap_or_default()));
     let more = node.more_peer_ports.iter().map(|(name, ports)| (name.as_str(), ports.as_slice()));
@@ -318,7 +278,7 @@ fn addresses(config: &Config) -> Result<(Vec<SocketAddr>, Named)> {
     for (name, ports) in main.into_iter().chain(more) {
         let addresses: Vec<_> =
             ports.iter().map(|&it| SocketAddr::from((Ipv4Addr::LOCALHOST, it))).collect();
-        for address in &addresses {
+        for address in addresses.iter().filter(|_| node.has_proxies()) {
             let listener = TcpListener::bind(address);
             held.push(listener.map_err(|error| {
                 Unusable(format!("cannot use port {}: {error}", address.port()))
@@ -329,6 +289,20 @@ fn addresses(config: &Config) -> Result<(Vec<SocketAddr>, Named)> {
     let mut free = ports::free(named.len() * config.nodes)?.into_iter();
     for (_, addresses) in &mut named {
         addresses.extend(free.by_ref().take(config.nodes - addresses.len()));
+    }
+    for id in 0..config.nodes {
+        let host = match (&node.hosts, namespaces) {
+            (Some(hosts), _) => {
+                let found = (hosts[id].as_str(), 0).to_socket_addrs().ok();
+                let first = found.and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
+                first.ok_or_else(|| {
+                    Unusable(format!("node.hosts: {:?} has no address", hosts[id]))
+                })?
+            }
+            (None, Some(namespaces)) => namespaces.api(id),
+            (None, None) => break,
+        };
+        named.iter_mut().for_each(|(_, addresses)| addresses[id].set_ip(host.ip()));
     }
     let (_, clients) = named.remove(0);
     if node.peers_use_client_port {
@@ -341,6 +315,9 @@ fn node_variables(id: usize, addresses: &[SocketAddr]) -> Variables {
     let own =
         [("NODE_ID", id), ("NODE_COUNT", addresses.len()), ("PORT", addresses[id].port().into())];
     let own = own.into_iter().map(|(name, number)| (name.to_owned(), number.to_string().into()));
+    let host = |at: usize| OsString::from(addresses[at].ip().to_string());
+    let hosts = (0..addresses.len()).map(|at| (format!("NODE_HOST_{at}"), host(at)));
+    let own = own.chain(hosts).chain([("NODE_HOST".to_owned(), host(id))]);
     own.chain(list("PORT", "ADDRESSES", addresses)).collect()
 }
 

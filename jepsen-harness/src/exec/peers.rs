@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 
+use super::config::Node;
 use super::nodes::{Variables, list};
 use crate::proxy::{Condition, Dialers, Imposed, Link, Links, Traffic};
 
@@ -15,7 +16,8 @@ struct Port {
     infix: String,
     /// The address on which each node listens.
     targets: Vec<SocketAddr>,
-    links: Links,
+    /// The proxies, unless the nodes reach each other directly.
+    links: Option<Links>,
 }
 
 pub(super) struct Peers {
@@ -27,17 +29,20 @@ impl Peers {
     /// Opens the proxies for each port. The first port has an empty name.
     pub(super) async fn open(
         named: Vec<(String, Vec<SocketAddr>)>,
-        is_shared: bool,
+        node: &Node,
         dialers: &Dialers,
     ) -> Result<Self> {
-        let mut ports = Vec::new();
+        let (mut ports, is_shared) = (Vec::new(), node.shared_addresses);
         for (name, targets) in named {
-            let links = if is_shared {
-                Links::open_shared(&targets, dialers).await
+            let links = if !node.has_proxies() {
+                None
+            } else if is_shared {
+                Some(Links::open_shared(&targets, dialers).await)
             } else {
-                Links::open(&targets).await
+                Some(Links::open(&targets).await)
             };
-            let links = links.context("cannot open a port for the links")?.opaque();
+            let links =
+                links.transpose().context("cannot open a port for the links")?.map(Links::opaque);
             let infix = if name.is_empty() { name } else { format!("_{}", name.to_uppercase()) };
             ports.push(Port { infix, targets, links });
         }
@@ -49,8 +54,9 @@ impl Peers {
     pub(super) fn variables(&self, id: usize) -> Variables {
         let mut variables = Variables::new();
         for Port { infix, targets, links } in &self.ports {
-            let own = links.get((id + 1) % targets.len(), id).filter(|_| self.is_shared);
-            let dial = |to: usize| links.get(id, to).or(own).map_or(targets[to], Link::address);
+            let link = |from, to| links.as_ref()?.get(from, to);
+            let own = link((id + 1) % targets.len(), id).filter(|_| self.is_shared);
+            let dial = |to: usize| link(id, to).or(own).map_or(targets[to], Link::address);
             let dialed: Vec<_> = (0..targets.len()).map(dial).collect();
             variables.extend(list(&format!("PEER{infix}"), &format!("PEERS{infix}"), &dialed));
             variables.push((format!("PEER{infix}_PORT"), targets[id].port().to_string().into()));
@@ -64,13 +70,17 @@ impl Peers {
         condition: Condition,
         chosen: impl Fn(usize, usize) -> bool,
     ) -> Vec<Imposed> {
-        self.ports.iter().map(|port| port.links.impose(condition, &chosen)).collect()
+        self.proxies().map(|links| links.impose(condition, &chosen)).collect()
+    }
+
+    fn proxies(&self) -> impl Iterator<Item = &Links> {
+        self.ports.iter().filter_map(|port| port.links.as_ref())
     }
 
     /// Lifts a condition, and returns the traffic on its links while it was imposed.
     pub(super) fn lift(&self, imposed: &[Imposed]) -> Traffic {
         let mut traffic = Traffic::default();
-        for (Port { links, .. }, imposed) in self.ports.iter().zip(imposed) {
+        for (links, imposed) in self.proxies().zip(imposed) {
             traffic = traffic.plus(links.since(imposed));
             links.lift(imposed);
         }

@@ -193,7 +193,11 @@ impl Preload {
                 }
             }
         }
-        let unseen = "; the node made no such call through the C library";
+        let unseen = if order == Order::PowerLoss {
+            "; the node made no such call through the C library, so try node.disk = \"loop\""
+        } else {
+            "; the node made no such call through the C library"
+        };
         Ok(if count > 0 { Effect::Measured(text) } else { Effect::None(text + unseen) })
     }
 

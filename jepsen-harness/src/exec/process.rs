@@ -8,7 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::Instant;
 
 /// The maximum number of lines from the end of a log that an error message shows. `TAIL_BYTES`
@@ -19,6 +19,8 @@ const TAIL_BYTES: u64 = 2_000;
 /// A running command in its own process group. Dropping it kills all of its processes.
 pub(super) struct Process {
     pub(super) child: Child,
+    /// The pipe to the standard input. It is kept apart, because waiting for the child would close it.
+    pub(super) input: Option<ChildStdin>,
     group: i32,
     /// The ids and start times of the processes found so far, so that they can still be found if
     /// they lose their parent.
@@ -26,6 +28,8 @@ pub(super) struct Process {
     /// A helper process that kills the group when its own standard input closes, which also happens
     /// if the harness is killed.
     watchdog: Option<Child>,
+    /// Whether the processes may outlive this value.
+    is_released: bool,
 }
 
 /// The fields of `/proc/PID/stat` for a live process.
@@ -53,10 +57,11 @@ impl Status {
 impl Process {
     /// Starts a short-lived command, without a watchdog.
     pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
-        let child = command.process_group(0).kill_on_drop(true).spawn()?;
+        let mut child = command.process_group(0).kill_on_drop(true).spawn()?;
         let group = child.id().and_then(|id| i32::try_from(id).ok());
         let group = group.ok_or_else(|| io::Error::other("the process has no id"))?;
-        Ok(Self { child, group, known: BTreeSet::new(), watchdog: None })
+        let input = child.stdin.take();
+        Ok(Self { child, input, group, known: BTreeSet::new(), watchdog: None, is_released: false })
     }
 
     /// Starts a long-running command, with a watchdog that kills it if the harness dies.
@@ -67,6 +72,11 @@ impl Process {
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         process.watchdog = Some(watchdog.process_group(0).kill_on_drop(true).spawn()?);
         Ok(process)
+    }
+
+    /// Leaves the processes running that the command has started.
+    pub(super) fn release(mut self) {
+        self.is_released = true;
     }
 
     pub(super) fn id(&self) -> u32 {
@@ -134,7 +144,9 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        self.kill();
+        if !self.is_released {
+            self.kill();
+        }
     }
 }
 

@@ -3,9 +3,12 @@
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
+use super::config::Config;
+use super::traffic::{Locks, Logs, OwnRequests, OwnWorkload, Queues, Scripted, Traffic};
+use crate::command::quoted;
 use crate::generator::{Keys, Operation, Random};
 use crate::history::Function;
-use crate::judge::{Data, LINEARIZABLE, Property, STRICT};
+use crate::judge::{AT_LEAST_ONCE, Data, LINEARIZABLE, OwnModel, Property, STRICT};
 use crate::outcome::Claim;
 use crate::recorder::Completion;
 use crate::workload::script::{Script, script};
@@ -20,11 +23,13 @@ pub(super) struct Workload {
     level: &'static str,
     /// The built-in workload with the same operations.
     kind: Option<Kind>,
+    /// The definition of a workload that is the user's own.
+    own: Option<&'static OwnWorkload>,
 }
 
 impl Workload {
     #[rustfmt::skip]
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::new("read-write", "read, write", Data::Registers, LINEARIZABLE, None),
         Self::new("register", "read, write, cas", Data::Registers, LINEARIZABLE, Some(Kind::Register)),
         Self::new("item", "get, put, put_if, delete", Data::Items, LINEARIZABLE, Some(Kind::Item)),
@@ -36,6 +41,9 @@ impl Workload {
         Self::new("list-append", "txn of append and r", Data::Lists, STRICT, None),
         Self::new("rw-register", "txn of w and r", Data::TransactionalRegisters, STRICT, None),
         Self::new("bank", "txn that moves money", Data::Accounts, STRICT, Some(Kind::Bank)),
+        Self::new("queue", "enqueue, dequeue", Data::Queues, LINEARIZABLE, None),
+        Self::new("lock", "acquire, release", Data::Locks, LINEARIZABLE, None),
+        Self::new("log", "send, poll", Data::Logs, "invariant", None),
     ];
 
     const fn new(
@@ -45,38 +53,74 @@ impl Workload {
         level: &'static str,
         kind: Option<Kind>,
     ) -> Self {
-        Self { name, does, data, level, kind }
+        Self { name, does, data, level, kind, own: None }
     }
 
-    pub(super) fn named(name: &str) -> Result<Self> {
-        Self::ALL.into_iter().find(|it| it.name == name).with_context(|| {
-            format!(
-                "no workload is called {name:?}; there are {}",
-                Self::ALL.map(|it| it.name).join(", ")
-            )
+    /// Looks up a ready workload, or one that the file defines.
+    pub(super) fn named(name: &str, config: &'static Config) -> Result<Self> {
+        let own = config.workload.iter().map(|(name, own)| Self {
+            own: Some(own),
+            ..Self::new(name, "", Data::Own, LINEARIZABLE, None)
+        });
+        let all: Vec<Self> = Self::ALL.into_iter().chain(own).collect();
+        all.iter().copied().find(|it| it.name == name).with_context(|| {
+            let names: Vec<&str> = all.iter().map(|it| it.name).collect();
+            format!("no workload is called {name:?}; there are {}", names.join(", "))
         })
     }
 
     /// Returns the claim that the history satisfies `level`, or the default level if that is `None`.
-    pub(super) fn claim(self, level: Option<&str>) -> Result<Claim> {
+    pub(super) fn claim(self, level: Option<&str>, config: &Config) -> Result<Claim> {
         let (name, levels, wanted) = (self.name, self.data.levels(), level.unwrap_or(self.level));
         let level = *levels.iter().find(|it| **it == wanted).with_context(|| {
             format!("the workload {name} has no level {wanted:?}; it has {}", levels.join(", "))
         })?;
         let verb = if level.ends_with("able") { "is" } else { "satisfies" };
         let promise = format!("history {verb} {level}");
-        Ok(Claim { name, property: Property { data: self.data, level }, promise })
+        let model = self.own.map(|own| {
+            let export = |(name, value): (_, &String)| format!("export {name}={}; ", quoted(value));
+            let exports: String = config.env.iter().map(export).collect();
+            let directory = quoted(&config.directory.to_string_lossy());
+            let command = format!("cd {directory} || exit; {exports}{}", own.model);
+            OwnModel { command, initial: own.initial.to_string() }
+        });
+        Ok(Claim { name, property: Property { data: self.data, level, model }, promise })
     }
 
-    pub(super) fn script(self, mut random: Random, size: Size) -> Box<dyn Script> {
+    /// Returns whether the workload has requests that only read.
+    pub(super) fn has_reads(self) -> bool {
+        self.own.map_or(![Data::Queues, Data::Locks].contains(&self.data), OwnWorkload::has_reads)
+    }
+
+    pub(super) fn traffic(self, level: &str, mut random: Random, size: Size) -> Box<dyn Traffic> {
         if let Some(kind) = self.kind {
-            return script(kind, random, size);
+            return Box::new(Scripted(script(kind, random, size)));
         }
-        // Limit the operations per list, because every read returns the whole list.
-        let most = if self.data == Data::Lists { 64 } else { u64::MAX };
-        let keys =
-            Keys::new(Random::new(random.draw()), size.keys, size.operations_per_key.min(most));
-        Box::new(Unique { data: self.data, random, keys, last_value: 0 })
+        let (data, own) = (self.data, self.own);
+        let per_key = match data {
+            // Every read returns the whole list.
+            Data::Lists => size.operations_per_key.min(64),
+            // The search for an order grows quickly with the operations on one key.
+            Data::Queues | Data::Locks | Data::Own => size.operations_per_key.min(48),
+            Data::Logs => u64::MAX,
+            Data::Registers
+            | Data::Items
+            | Data::Counters
+            | Data::Sets
+            | Data::GrowingSets
+            | Data::TransactionalRegisters
+            | Data::Accounts => size.operations_per_key,
+        };
+        let count = own.and_then(|it| it.keys).unwrap_or(size.keys);
+        let per_key = own.and_then(|it| it.operations_per_key).unwrap_or(per_key);
+        let keys = Keys::new(Random::new(random.draw()), count, per_key);
+        match (own, data) {
+            (Some(own), _) => Box::new(OwnRequests::new(own, random, keys)),
+            (None, Data::Queues) => Box::new(Queues::new(random, keys, level == AT_LEAST_ONCE)),
+            (None, Data::Locks) => Box::new(Locks::new(random, keys)),
+            (None, Data::Logs) => Box::new(Logs::new(random, keys)),
+            (None, _) => Box::new(Scripted(Box::new(Unique { data, random, keys, last_value: 0 }))),
+        }
     }
 
     /// Prefixes the operation's keys with the workload's name, so that workloads never share keys.

@@ -1,13 +1,16 @@
 //! The catalog of nemeses (kinds of fault). Each has a name, a victim, an action, and a way to
 //! measure its effect.
 
-use std::fmt;
-use std::str::FromStr;
+mod syntax;
+
+use std::time::Duration;
 
 use super::packet_faults::{DELAYED, DUPLICATING, LOSSY, REORDERING, THROTTLED};
 pub(crate) use super::partition::Reach;
 use super::{data_loss, scaling};
 use crate::proxy::Condition;
+pub use syntax::faults;
+pub(crate) use syntax::{faults_among, split_duration};
 
 /// One kind of fault. Several can be combined into a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +40,36 @@ impl Nemesis {
             | Harm::Links(..)
             | Harm::Clients(_)
             | Harm::Unplug
-            | Harm::Files(_) => false,
+            | Harm::Files(_)
+            | Harm::Commands(_) => false,
         }
+    }
+
+    /// Returns whether the nemesis is a series of steps that ends by itself, and is not held.
+    fn is_procedure(&self) -> bool {
+        let moves_replicas = ["kill-for-good", "join", "drain"].contains(&self.name);
+        self.harm == Harm::RestartEach || data_loss::ALL.contains(self) || moves_replicas
+    }
+
+    /// Returns whether the victim cannot answer anybody while the nemesis is held.
+    pub(crate) fn silences(&self) -> bool {
+        let is_killed = matches!(self.harm, Harm::Commands(it) if it.kills);
+        let harms = [Harm::Kill, Harm::Restart, Harm::Pause, Harm::Unplug];
+        (is_killed || harms.contains(&self.harm)) && !self.is_procedure()
+    }
+
+    /// Returns whether the victim cannot lead while the nemesis is held, so that another node must.
+    pub(crate) fn unseats(&self) -> bool {
+        let cuts_off = matches!(self.harm, Harm::Links(Reach::Around | Reach::From | Reach::To, it)
+            if it.cut || it.stalled);
+        let is_meant_to = matches!(self.harm, Harm::Commands(it) if it.fails_over);
+        self.silences() || cuts_off || is_meant_to || STALLS.contains(self)
+    }
+
+    /// Returns whether the nemesis may keep some node from taking part in an election.
+    pub(crate) fn disables(&self) -> bool {
+        let cuts = matches!(self.harm, Harm::Links(_, it) if it.cut || it.stalled);
+        self.unseats() || self.stops() || cuts
     }
 
     /// Returns whether the nemesis stops or pauses processes, and later restarts or resumes them.
@@ -48,6 +79,7 @@ impl Nemesis {
             Harm::Injected(order) => {
                 matches!(order, Order::FullDisk | Order::FailingSync | Order::PowerLoss)
             }
+            Harm::Commands(commands) => commands.kills,
             Harm::Links(..) | Harm::Clients(_) | Harm::Unplug => false,
         }
     }
@@ -64,6 +96,8 @@ pub(crate) enum Victim {
     Follower,
     /// All nodes.
     All,
+    /// The node with this number.
+    Node(usize),
 }
 
 /// What a nemesis does to its victims.
@@ -88,6 +122,19 @@ pub(crate) enum Harm {
     Injected(Order),
     /// The victim's files are corrupted while it is down.
     Files(Damage),
+    /// Commands from the file that describes a system.
+    Commands(Commands),
+}
+
+/// What the harness must know about a fault that consists of a user's commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Commands {
+    /// The victims are killed before the fault is injected, and restarted after it is healed.
+    pub(crate) kills: bool,
+    /// The fault is meant to make another node take over from a leader.
+    pub(crate) fails_over: bool,
+    /// A command tells whether the fault is in effect. Without one, the clients must notice it.
+    pub(crate) is_checked: bool,
 }
 
 /// A clock or disk fault.
@@ -456,35 +503,55 @@ pub(crate) fn named(name: &str) -> Option<&'static Nemesis> {
 
 /// One nemesis, or several that are injected together, written as `kill-leader+delay`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault(Vec<&'static Nemesis>);
+pub struct Fault {
+    nemeses: Vec<&'static Nemesis>,
+    /// The target of each nemesis.
+    victims: Vec<Victim>,
+    /// How long the fault lasts, if the schedule does not decide that.
+    pub(crate) duration: Option<Duration>,
+}
 
 impl Fault {
     /// Returns the nemeses in the order in which they are injected. They are healed in reverse
     /// order.
     #[must_use]
     pub(crate) fn parts(&self) -> &[&'static Nemesis] {
-        &self.0
+        &self.nemeses
+    }
+
+    /// Returns each of the [parts](Self::parts) with its target.
+    pub(crate) fn aimed(&self) -> impl Iterator<Item = (&'static Nemesis, Victim)> {
+        self.nemeses.iter().copied().zip(self.victims.iter().copied())
+    }
+
+    /// Checks that a system with this many nodes has every node that the fault names.
+    pub(crate) fn check_nodes(&self, nodes: usize) -> Result<(), String> {
+        if self.victims.iter().any(|it| matches!(it, Victim::Node(node) if *node >= nodes)) {
+            return Err(format!("the fault {self} names no node; they are 0 to {}", nodes - 1));
+        }
+        Ok(())
     }
 
     /// Returns whether the fault requires the clients' connections to go through the harness's
     /// proxies.
     #[must_use]
     pub(crate) fn concerns_clients(&self) -> bool {
-        self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Clients(_)))
+        self.nemeses.iter().any(|nemesis| matches!(nemesis.harm, Harm::Clients(_)))
     }
 
     /// Returns whether the fault can be injected into external servers.
     #[must_use]
     pub(crate) fn is_outside(&self) -> bool {
-        self.0.iter().all(|nemesis| {
-            matches!(nemesis.harm, Harm::Clients(_)) && nemesis.victim != Victim::Leader
+        self.aimed().all(|(nemesis, victim)| {
+            matches!(nemesis.harm, Harm::Clients(_))
+                && !matches!(victim, Victim::Leader | Victim::Follower)
         })
     }
 
     /// Returns whether the fault requires network namespaces, and therefore root privileges.
     #[must_use]
     pub(crate) fn needs_plugs(&self) -> bool {
-        self.0.iter().any(|nemesis| nemesis.harm == Harm::Unplug)
+        self.nemeses.iter().any(|nemesis| nemesis.harm == Harm::Unplug)
     }
 
     /// Returns whether the fault can be injected into etcd. Packet faults cannot, because they
@@ -495,102 +562,38 @@ impl Fault {
         if self.changes_ids() {
             return false;
         }
-        self.0.iter().all(|nemesis| match nemesis.harm {
+        self.nemeses.iter().all(|nemesis| match nemesis.harm {
             Harm::Kill | Harm::Restart | Harm::RestartEach | Harm::Pause | Harm::Clients(_) => true,
             Harm::Links(reach, condition) => {
                 let both_ways = matches!(reach, Reach::Around | Reach::Between | Reach::Every);
                 both_ways && (condition.cut || condition.stalled)
             }
-            Harm::Unplug | Harm::Injected(_) | Harm::Files(_) => false,
+            Harm::Unplug | Harm::Injected(_) | Harm::Files(_) | Harm::Commands(_) => false,
         })
     }
 
     /// Returns whether the fault requires a cluster with partitions.
     #[must_use]
     pub(crate) fn needs_partitions(&self) -> bool {
-        self.0.iter().any(|nemesis| scaling::ALL.contains(nemesis))
+        self.nemeses.iter().any(|nemesis| scaling::ALL.contains(nemesis))
     }
 
     /// Returns whether a node may come back from the fault with a new id.
     pub(crate) fn changes_ids(&self) -> bool {
-        self.0.iter().any(|it| data_loss::ALL.contains(it) || it.name == "kill-for-good")
+        self.nemeses.iter().any(|it| data_loss::ALL.contains(it) || it.name == "kill-for-good")
     }
 
     /// Returns whether the fault must be simulated inside the nodes, as clock and disk faults are.
     #[must_use]
     pub(crate) fn is_injected(&self) -> bool {
-        self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Injected(_)))
+        self.nemeses.iter().any(|nemesis| matches!(nemesis.harm, Harm::Injected(_)))
     }
 
     /// Returns whether the fault disturbs a clock more than leases tolerate.
     #[must_use]
     pub(crate) fn breaks_leases(&self) -> bool {
-        self.0.iter().any(|it| it.is_beyond())
+        self.nemeses.iter().any(|it| it.is_beyond())
     }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<_> = self.0.iter().map(|nemesis| nemesis.name).collect();
-        f.pad(&names.join("+"))
-    }
-}
-
-impl FromStr for Fault {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut parts: Vec<&'static Nemesis> = Vec::new();
-        for name in text.split('+') {
-            let name = name.trim();
-            let Some(nemesis) = named(name) else {
-                let names: Vec<_> = every().map(|nemesis| nemesis.name).collect();
-                return Err(format!("no fault is called {name:?}; there are {}", names.join(", ")));
-            };
-            if parts.contains(&nemesis) {
-                return Err(format!("the fault {text} names {name} twice"));
-            }
-            parts.push(nemesis);
-        }
-        let is_process_fault =
-            |nemesis: &&&Nemesis| nemesis.stops() || nemesis.harm == Harm::Unplug;
-        if parts.iter().any(|it| scaling::ALL.contains(it))
-            && parts.iter().filter(is_process_fault).count() > 1
-        {
-            return Err(format!("the fault {text} changes the cluster while other nodes are down"));
-        }
-        let stopping: Vec<_> = parts.iter().filter(|nemesis| nemesis.stops()).collect();
-        if stopping.len() > 1 && stopping.iter().any(|nemesis| nemesis.victim == Victim::All) {
-            return Err(format!("the fault {text} stops all nodes and then some of them again"));
-        }
-        // A fault that loses data must be injected alone, because the other nodes must still hold
-        // whatever the victim loses.
-        let damages = |nemesis: &&Nemesis| {
-            matches!(nemesis.harm, Harm::Files(_)) || data_loss::ALL.contains(nemesis)
-        };
-        if parts.len() > 1 && parts.iter().any(damages) {
-            return Err(format!("the fault {text} damages a disk, which it may only do alone"));
-        }
-        Ok(Self(parts))
-    }
-}
-
-/// Parses a comma-separated list of faults. `none` is the empty list. `all` is every nemesis that
-/// stays within the system's assumptions and needs no privileges.
-///
-/// # Errors
-///
-/// If a fault does not exist or is an invalid combination. For an unknown name, the message lists
-/// the known ones.
-pub fn faults(text: &str) -> Result<Vec<Fault>, String> {
-    if text == "none" {
-        return Ok(Vec::new());
-    }
-    if text == "all" {
-        let promised = ALL.iter().filter(|it| !it.is_beyond() && it.harm != Harm::Unplug);
-        return Ok(promised.map(|nemesis| Fault(vec![nemesis])).collect());
-    }
-    text.split(',').map(str::parse).collect()
 }
 
 #[cfg(test)]

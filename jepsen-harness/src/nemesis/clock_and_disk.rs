@@ -2,7 +2,7 @@
 //! loss. The node simulates these itself, as instructed by the fault file that the harness writes.
 //! Power loss can also use loop devices.
 
-mod device;
+pub(crate) mod device;
 
 use std::time::Duration;
 
@@ -82,18 +82,15 @@ pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Eff
     for (node, before) in victims.iter().zip(&before) {
         effect = effect.and(&measured(order, cluster, *node, before).await?);
     }
-    for (node, device) in victims.iter().zip(devices) {
+    for (node, mut device) in victims.iter().zip(devices) {
         let node = cluster.node(*node);
         // `measured` does not kill a node that fails to answer, so kill it here.
         if node.runs() {
             node.kill()?;
             node.killed().await?;
         }
-        effect = effect.and(&if device.cut()? {
-            Effect::of(true, "its device lost what was not synced".into())
-        } else {
-            Effect::None("its device kept a file that was not synced".into())
-        });
+        effect = effect.and(&device.cut_power()?);
+        device.detach()?;
     }
     for node in &victims {
         cluster.node(*node).take_back_order(entry(order).0)?;

@@ -1,6 +1,8 @@
 //! The lifecycle of one nemesis: inject it into a Ringleader cluster, then heal it and report its measured effect.
 
-use anyhow::{Context, Result};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
 use tokio::time::{Instant, sleep_until};
 
 use super::catalog::{Harm, Nemesis, Reach};
@@ -37,6 +39,8 @@ impl FaultTarget for Cluster {
 
     const ENDS_AT_RESUME: bool = false;
 
+    const AFTER_FAILOVER: Duration = Duration::from_millis(400);
+
     async fn await_turn(&mut self, due: Instant) -> Result<()> {
         sleep_until(due).await;
         Ok(())
@@ -46,9 +50,16 @@ impl FaultTarget for Cluster {
         self.size()
     }
 
-    async fn await_leader(&mut self) -> Result<usize> {
+    async fn await_leader(&mut self) -> Result<Option<usize>> {
+        if self.is_foreign() {
+            return Ok(None);
+        }
         let leader = self.leader(RECOVERY_MAX).await;
-        leader.context("there is no leader although a majority should have one")
+        leader.map(Some).context("there is no leader although a majority should have one")
+    }
+
+    async fn other_leader(&mut self, old: usize) -> Result<Option<usize>> {
+        Ok(self.leader_without(old).await)
     }
 
     async fn begin(&mut self, part: Part<'_>) -> Result<Held> {
@@ -119,6 +130,7 @@ async fn begin(nemesis: &Nemesis, cluster: &mut Cluster, victim: Option<usize>) 
             let victim = victim.context("a disk is damaged on one node only")?;
             corruption::begin(damage, cluster.node(victim), victim).await.map(Held::Files)
         }
+        Harm::Commands(_) => bail!("only --target exec runs a user's commands"),
     }
 }
 
@@ -177,7 +189,7 @@ mod tests {
     #[test]
     fn a_condition_without_trace_has_no_effect() {
         let none = Traffic::default();
-        let late = Condition { delay: std::time::Duration::from_millis(1), ..Condition::WHOLE };
+        let late = Condition { delay: Duration::from_millis(1), ..Condition::WHOLE };
         for condition in [Condition::CUT, Condition::STALLED, late] {
             assert!(matches!(effect_of(condition, none), Effect::None(_)), "{condition:?}");
         }

@@ -10,6 +10,7 @@ use crate::archive::{Archive, Record, remove_disks};
 use crate::binaries::results_directory;
 use crate::command::{self, Failure, UNUSABLE, VOID};
 use crate::exec;
+use crate::nemesis::schedule::FaultOrder;
 use crate::nemesis::{catalog, data_loss, scaling};
 use crate::outcome::Outcome;
 use crate::output;
@@ -36,6 +37,7 @@ use system::{System, command_line};
   jepsen run --faults kill,partition-leader --seconds 30 --seed 7
   jepsen run --faults kill-all --seconds 10 --repeat 20
   jepsen run --faults pause-leader+delay,bridge+lose --seconds 30
+  jepsen run --faults isolate@leader:12s,kill@2 --fault-order listed --seconds 40
   jepsen run --partitions 64 --faults kill,kill-for-good,join,kill-zone --seconds 60
   jepsen run --target etcd --workload register --faults kill-leader,isolate-leader
   jepsen run --target exec --config system.toml
@@ -122,11 +124,19 @@ struct RunArguments {
     #[arg(long)]
     serializable: bool,
     /// The faults to inject in turn, comma-separated; see `jepsen list`. `a+b` injects both at once;
+    /// `a@2` or `a@leader` sets the target, and `a:12s` the duration;
     /// `none` for none, `all` for each alone [default: kill,pause,isolate,isolate-leader,kill-all; for exec,
     /// those in the file, or those of these that apply; with --endpoint, cut-clients].
     #[arg(long)]
     faults: Option<String>,
-    /// The duration of the load.
+    /// The order in which the faults take turns [default: random].
+    #[arg(long, value_enum)]
+    fault_order: Option<FaultOrder>,
+    /// How long a fault at the leader waits for another node to take over; 0 for a system that has no
+    /// failover [default: 30].
+    #[arg(long, value_name = "SECONDS")]
+    failover_seconds: Option<u16>,
+    /// The duration of the load. Waiting for failovers can make it longer.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
     /// The random seed of the workloads and the fault schedule.
@@ -382,6 +392,8 @@ fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
         let config = std::path::absolute(config).unwrap_or_else(|_| config.clone());
         words.extend(["--config".to_owned(), config.display().to_string()]);
     }
+    let order = arguments.fault_order.iter().map(|it| name(&|| it.to_possible_value()));
+    words.extend(order.map(|order| format!("--fault-order={order}")));
     words.extend(arguments.level.iter().map(|level| format!("--level={level}")));
     words.extend(arguments.env.iter().map(|variable| format!("--env={variable}")));
     let flags = [
@@ -394,6 +406,7 @@ fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
     words.extend(flags.iter().filter(|(given, _)| *given).map(|(_, flag)| (*flag).to_owned()));
     let numbers = [
         ("--partitions", arguments.partitions.map(u64::from)),
+        ("--failover-seconds", arguments.failover_seconds.map(u64::from)),
         ("--partition-bytes", arguments.partition_bytes),
     ];
     words.extend(numbers.iter().filter_map(|(flag, given)| Some(format!("{flag}={}", (*given)?))));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Function, Line, OperationLine, Process, Stage};
+use crate::history::{Line, Process, Stage};
 use crate::nemesis::FaultReport;
 
 /// The length of a bucket.
@@ -136,14 +136,14 @@ pub(crate) fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
     let mut begun: BTreeSet<Process> = BTreeSet::new();
     for line in lines {
         let Line::Operation(line) = line else { continue };
-        if line.time < from || matches!(line.f, Function::Get | Function::Read) {
+        if line.time < from || line.f.only_reads() {
             continue;
         }
         match line.stage {
             Stage::Invoke => {
                 begun.insert(line.process);
             }
-            Stage::Ok if begun.contains(&line.process) && wrote(line) => {
+            Stage::Ok if begun.contains(&line.process) && line.has_written() => {
                 return Some(line.time - from);
             }
             Stage::Ok | Stage::Fail | Stage::Info => {
@@ -152,16 +152,6 @@ pub(crate) fn writes_again_ns(lines: &[Line], from: u64) -> Option<u64> {
         }
     }
     None
-}
-
-/// Returns whether a completed operation wrote anything. It did not if its condition failed, or if
-/// it was a read-only transaction.
-fn wrote(line: &OperationLine) -> bool {
-    if line.f == Function::Txn {
-        let steps = line.fields.get("value").and_then(serde_json::Value::as_array);
-        return steps.is_some_and(|steps| steps.iter().any(|step| step[0] != "r"));
-    }
-    !line.fields.contains_key("failed")
 }
 
 /// Returns the milliseconds from the start of a fault to the next acknowledged write, if there was
@@ -176,7 +166,7 @@ pub(crate) fn next_write_ms(lines: &[Line], fault: &FaultReport) -> Option<u64> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::Fields;
+    use crate::history::{Fields, Function, OperationLine};
     use crate::nemesis::Effect;
     use serde_json::{Value, json};
 
@@ -262,6 +252,8 @@ mod tests {
             end_ns: 900 * MS,
             recovered_ns: 950 * MS,
             effect: Effect::Measured(String::new()),
+            failover: None,
+            contact: crate::nemesis::Contact::default(),
         };
         assert_eq!(next_write_ms(&lines.concat(), &fault), Some(402));
         assert_eq!(next_write_ms(&lines[..4].concat(), &fault), None);

@@ -44,6 +44,8 @@ fn outcome(rows: &[Row]) -> Outcome {
             end_ns: 1_300 * MS,
             recovered_ns: 1_400 * MS,
             effect: Effect::Measured("1 died of signal 9".into()),
+            failover: None,
+            contact: crate::nemesis::Contact::default(),
         }],
         counts: Counts { acknowledged: 12, failed: 0, unknown: 1 },
         workloads: vec![CheckedWorkload {
@@ -52,6 +54,7 @@ fn outcome(rows: &[Row]) -> Outcome {
             counts: Counts { acknowledged: 12, failed: 0, unknown: 1 },
             counterexample: None,
             history: "history.jsonl".into(),
+            drawing: None,
         }],
     }
 }

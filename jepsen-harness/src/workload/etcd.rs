@@ -45,6 +45,14 @@ pub(super) async fn ask(
             let body = json!({"key": key, "value": number(&operation.fields["value"])});
             written(client.post("/v3/kv/put", &body).await)
         }
+        Function::Enqueue
+        | Function::Dequeue
+        | Function::Acquire
+        | Function::Release
+        | Function::Send
+        | Function::Poll
+        | Function::OwnRead(_)
+        | Function::OwnWrite(_) => Completion::NoEffect("etcd has no such operation".into()),
         Function::PutIf | Function::Cas | Function::Add | Function::Remove | Function::Txn => {
             let body = transaction(&key, operation);
             match client.post("/v3/kv/txn", &body).await {

@@ -89,7 +89,7 @@ impl Kind {
             // That all nodes eventually agree is checked separately, without the history checker.
             Self::Sessions => (Data::Items, "monotonic-reads"),
         };
-        Property { data, level }
+        Property::new(data, level)
     }
 
     /// Returns the property's name in the verdict table.

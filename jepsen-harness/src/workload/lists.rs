@@ -205,7 +205,7 @@ impl Lists {
         let locks = self.write_all(apis).await;
         self.shared.recorder.finish()?;
         let committed = self.shared.committed.load(Ordering::Relaxed);
-        let report = Property { data: Data::Lists, level: STRICT }.judge(&self.history)?;
+        let report = Property::new(Data::Lists, STRICT).judge(&self.history)?;
         let (all, several) = (grouped(report.operations as u64), grouped(committed));
         let row = judge::row("list-append: history is strictly serializable", &report);
         let detail = format!("{all} transactions checked; {several} wrote several lists");

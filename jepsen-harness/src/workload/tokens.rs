@@ -144,7 +144,7 @@ impl Tokens {
         }
         self.shared.recorder.finish()?;
         let read_back = self.shared.read_back.load(Ordering::Relaxed);
-        let report = Property { data: Data::Items, level: "session" }.judge(&self.history)?;
+        let report = Property::new(Data::Items, "session").judge(&self.history)?;
         let (all, some) = (grouped(report.operations as u64), grouped(read_back));
         let row = judge::row("tokens: sessions change nodes", &report);
         let detail =

@@ -19,9 +19,10 @@ from typing import Any
 Json = dict[str, Any]
 
 BUG = os.environ.get("BUG", "none")
-if BUG not in ("none", "no-isolation", "skips-damage", "ignores-full-disk", "trusts-clock"):
+if BUG not in ("none", "no-isolation", "skips-damage", "ignores-full-disk", "trusts-clock", "keeps-no-log"):
     raise SystemExit(f"there is no bug {BUG!r}")
-PEERS = [int(address.split(":")[1]) for address in os.environ["PEERS"].split(",")]
+HOST = os.environ["NODE_HOST"]
+PEERS = [(host, int(port)) for host, port in (it.split(":") for it in os.environ["PEERS"].split(","))]
 NEW_ACCOUNT = (100, 0, None)  # the balance, the version and the last value
 
 data: Json = {}
@@ -32,6 +33,8 @@ def execute(request: Json) -> Json:
     value: Any = request.get("value")
     if f == "txn":
         return bank(request) if value[0][1].startswith("bank") else transaction(value)
+    if f in ("enqueue", "dequeue", "push", "pop", "peek", "send", "poll"):
+        return on_list(f, data.setdefault(key, []), value)
     old = data.get(key)
     if f in ("read", "get"):
         return {"value": old}
@@ -42,6 +45,10 @@ def execute(request: Json) -> Json:
     elif f == "put_if":
         if request["if"] not in ([{"absent": True}] if old is None else [{"exists": True}, {"equals": old}]):
             return {"failed": True, "old": old}
+    elif f in ("acquire", "release"):
+        expected, value = (None, value) if f == "acquire" else (value, None)
+        if old != expected:
+            return {"failed": True}
     elif f == "add" and key.startswith("counter"):
         data[key] = (old or 0) + value
         return {"sum": data[key]}
@@ -49,6 +56,18 @@ def execute(request: Json) -> Json:
         value = [it for it in old or [] if it != value] + ([value] if f == "add" else [])
     data[key] = value
     return {}
+
+
+def on_list(f: str, items: list[Any], value: Any) -> Json:
+    """Executes a request on a queue, a log, or the stack that `system.toml` defines."""
+    if f == "poll":
+        return {"value": list(enumerate(items[value : value + 100], value))}
+    if f == "peek":
+        return {"value": items[-1] if items else None}
+    if f in ("dequeue", "pop"):
+        return {"value": items.pop(0 if f == "dequeue" else -1) if items else None}
+    items.append(value)
+    return {"offset": len(items) - 1} if f == "send" else {}
 
 
 def transaction(steps: list[Any]) -> Json:
@@ -94,7 +113,7 @@ class Primary:
 
     def perform(self, request: Json) -> Json:
         with self.lock:
-            if request["f"] not in ("read", "get"):
+            if request["f"] not in ("read", "get", "peek", "poll") and BUG != "keeps-no-log":
                 if BUG == "trusts-clock" and time.time() < self.last_write:
                     return {}  # the write with the later timestamp wins
                 self.last_write = time.time()
@@ -114,19 +133,19 @@ def checksum(record: bytes) -> bytes:
     return b"%08x" % zlib.crc32(record)
 
 
-def call(port: int, request: bytes) -> bytes:
+def call(address: tuple[str, int], request: bytes) -> bytes:
     """The end of the stream ends the request, and the reply."""
-    with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
+    with socket.create_connection(address, timeout=1) as connection:
         connection.sendall(request)
         connection.shutdown(socket.SHUT_WR)
         return connection.makefile("rb").read()
 
 
-def send_heartbeats(port: int) -> None:
+def send_heartbeats(address: tuple[str, int]) -> None:
     while True:
         with contextlib.suppress(OSError):
-            if call(port, b"ping") == b"pong":
-                print("reached", PEERS.index(port), flush=True)
+            if call(address, b"ping") == b"pong":
+                print("reached", PEERS.index(address), flush=True)
         time.sleep(0.1)
 
 
@@ -150,7 +169,7 @@ class Server(socketserver.ThreadingTCPServer):
 
 primary = Primary(Path(os.environ["DATA_DIR"], "log")) if os.environ["NODE_ID"] == "0" else None
 print("listening on", os.environ["PORT"], "and", os.environ["PEER_PORT"], flush=True)
-threading.Thread(target=Server(("127.0.0.1", int(os.environ["PEER_PORT"])), Handler).serve_forever).start()
+threading.Thread(target=Server((HOST, int(os.environ["PEER_PORT"])), Handler).serve_forever).start()
 for peer in PEERS:
     threading.Thread(target=send_heartbeats, args=(peer,)).start()
-Server(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+Server((HOST, int(os.environ["PORT"])), Handler).serve_forever()

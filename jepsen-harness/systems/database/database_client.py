@@ -5,7 +5,7 @@ import os
 import socket
 import sys
 
-ADDRESS = ("127.0.0.1", int(os.environ["PORT"]))
+ADDRESS = (os.environ["NODE_HOST"], int(os.environ["PORT"]))
 TIMEOUT = int(os.environ["TIMEOUT_MS"]) / 1000
 
 for line in sys.stdin:

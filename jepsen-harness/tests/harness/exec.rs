@@ -184,10 +184,94 @@ fn a_network_fault_cuts_a_further_peer_port() {
     assert!(first != election && all.starts_with(&format!("127.0.0.1:{election},")), "{ports}");
 }
 
+/// Creates a system whose node 0 leads until the fault `depose` hits it. Node 1 then refuses
+/// `refusals` requests, and takes over.
+fn with_failover(refusals: u32) -> TempDir {
+    let prelude = format!(
+        r#"if [ -e deposed ] && [ ! -e promoted ]; then
+            refused=$((${{refused:-0}} + 1))
+            if [ $NODE_ID = 1 ] && [ $refused -gt {refusals} ]; then touch promoted; fi
+            echo "{{\"id\":$id,\"type\":\"fail\"}}"; continue
+        fi"#
+    );
+    let settings = "leader = '[ $NODE_ID = $(ls promoted | wc -l) ]'\n[fault.depose]\n\
+                    inject = 'touch deposed'\nheal = 'rm deposed'\ntarget = 'leader'\nfailover = true";
+    sets(settings, &prelude)
+}
+
+/// A client pauses for 25 ms after each refusal, so 80 of them outlast the usual duration of a fault.
+#[test]
+#[ignore = "slow"]
+fn a_fault_at_the_leader_lasts_until_the_failover_or_the_run_is_void() {
+    let depose = "--faults depose --seconds 4";
+    assert_run(&with_failover(80), depose, 0, "depose 0 (node 1 took over after");
+    let says = "depose 0 caused no failover: no other node acknowledged a write";
+    assert_run(&with_failover(1_000_000), &format!("{depose} --failover-seconds 1"), 3, says);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_fault_at_a_node_that_its_clients_do_not_use_voids_the_run() {
+    // The clients work on files, and never talk to the nodes.
+    let says = "the clients of node 1 got answers while it was out of service";
+    assert_run(&sets("", ""), "--faults kill@1 --seconds 4", 3, says);
+    let with_leader = sets("leader = '[ $NODE_ID = 0 ]'", "");
+    let config = with_leader.path().join("system.toml");
+    let dials = "bash -c \"while sleep 0.02; do : > /dev/tcp/127.0.0.1/$PEER_0; done\"";
+    fs::write(&config, fs::read_to_string(&config).unwrap().replace("sleep 600", dials)).unwrap();
+    assert_run(&with_leader, "--faults isolate@1 --seconds 4", 3, says);
+}
+
+#[test]
+#[ignore = "slow"]
+fn own_faults_run_in_the_listed_order_and_must_have_an_effect() {
+    let fault = |name: &str, check: &str| {
+        format!(
+            "[fault.{name}]\ninject = 'echo +$FAULT $NODE_ID >> calls; kill -0 $NODE_PID'\n\
+             heal = 'echo -$FAULT >> calls'\n{check}\n"
+        )
+    };
+    let directory = sets(&(fault("a", "check = 'true'") + &fault("b", "")), "");
+    let says =
+        "b@1: fault.b.inject ran; no operation failed, and there is no command fault.b.check";
+    assert_run(&directory, "--faults b@1,a@0:10ms --fault-order listed --seconds 7", 3, says);
+    let calls = fs::read_to_string(directory.path().join("calls")).unwrap();
+    assert_eq!(calls, "+b 1\n-b\n+a 0\n-a\n");
+}
+
+#[test]
+fn a_workload_of_ones_own_is_judged_by_its_model_and_drawn_in_the_report() {
+    let model = r#"while read -r it; do
+        case $it in *'"result":"good"'*'"token":7'*) echo '[0]' ;; *) echo "$OTHERWISE" ;; esac; done"#;
+    let table =
+        "[workload.echo]\nwrites = [{ f = 'say', value = '$unique' }]\nmodel = 'sh model.sh'";
+    let reply = r#"echo "{\"id\":$id,\"type\":\"ok\",\"value\":\"$SAYS\",\"token\":7}""#;
+    let directory = system(NODE, table, reply);
+    fs::write(directory.path().join("model.sh"), model).unwrap();
+    let run = |says, otherwise| format!("{SHORT} --env SAYS={says} --env OTHERWISE={otherwise}");
+    assert_run(&directory, &run("good", "[]"), 0, "history is linearizable");
+    assert_run(&directory, &run("<b>bad", "[]"), 1, "-> \"<b>bad\"");
+    let report = fs::read_to_string(directory.path().join("out/report.html")).unwrap();
+    let frame = report.split("srcdoc=\"").nth(1).unwrap().split('"').next().unwrap();
+    assert!(
+        frame.contains("&lt;canvas") && frame.contains("(node 0)") && !report.contains("<b>bad")
+    );
+    assert_run(&directory, &run("bad", "nonsense"), 2, "the model program printed");
+}
+
 #[test]
 fn garbage_is_a_violation_in_every_workload_that_reads_a_key() {
-    let workloads =
-        ["read-write", "register", "item", "hot-key", "sessions", "counter", "set", "grow-set"];
+    let workloads = [
+        "read-write",
+        "register",
+        "item",
+        "hot-key",
+        "sessions",
+        "counter",
+        "set",
+        "grow-set",
+        "queue",
+    ];
     let directory = system(NODE, &format!("workloads = {workloads:?}"), GARBAGE);
     let (code, out, error) = jepsen(&directory, &format!("{RUN} {SHORT} --json"));
     assert_eq!(code, 1, "{out}{error}");
@@ -228,6 +312,16 @@ fn a_wrong_configuration_is_refused_with_its_cause() {
         (&taken, SHORT, "cannot use port"),
         ("setup = 'echo no space; false'", SHORT, "no space"),
         ("", "--faults isolate", "the fault isolate needs at least two nodes"),
+        ("", "--faults kill@1", "names no node; they are 0 to 0"),
+        ("", "--faults kill:30s", "is too short for 1 faults; at least 32"),
+        ("hosts = ['127.0.0.1', '127.0.0.2']", SHORT, "node.hosts has 2 hosts for 1 nodes"),
+        ("cut = 'true'\nmend = 'true'", SHORT, "node.cut needs node.hosts"),
+        ("kill = 'true'", "--faults pause", "needs the commands node.pause and node.resume"),
+        ("shell = 'sh'", "--faults full-disk", "needs nodes that are local processes"),
+        ("shell = 'echo no route; false'", SHORT, "no route"),
+        ("[fault.kill]\ninject = 'true'", SHORT, "fault.kill has a name that the harness uses"),
+        ("[fault.x]\ninject = 'true'\ntarget = 'primary'", SHORT, "fault.x.target"),
+        ("[workload.'a/b']\nmodel = 'm'\nwrites = []", SHORT, "must have a name of letters"),
         ("", "--faults reorder", "TCP never repeats or reorders"),
         ("", "--workload bank", "the client does not support bank"),
         ("", "--level serializable", "read-write has no level \"serializable\""),

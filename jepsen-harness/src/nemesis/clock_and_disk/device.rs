@@ -7,13 +7,16 @@
 //! sectors.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::nemesis::Effect;
+
 /// The environment variable that makes `power-loss` use loop devices when it is set to 1.
-pub(super) const VARIABLE: &str = "JEPSEN_LOOP_DEVICES";
+const VARIABLE: &str = "JEPSEN_LOOP_DEVICES";
 
 /// A Python script that sends `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. No commonly
 /// installed program sends this ioctl.
@@ -27,7 +30,7 @@ const IMAGE_BYTES: u64 = 16 << 30;
 const UNSYNCED: &str = "unsynced";
 
 /// A device that is mounted over a data directory.
-pub(super) struct Device {
+pub(crate) struct Device {
     data: PathBuf,
     image: PathBuf,
     is_mounted: bool,
@@ -38,7 +41,7 @@ fn run(command: &mut Command) -> Result<()> {
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
-        "{command:?} failed, and {VARIABLE} needs root: {}",
+        "{command:?} failed, and loop devices need root: {}",
         said.trim()
     );
     Ok(())
@@ -50,7 +53,7 @@ impl Device {
     }
 
     /// Copies the directory of a stopped node to a new device, and mounts that in its place.
-    pub(super) fn attach(data: &Path) -> Result<Self> {
+    pub(crate) fn attach(data: &Path) -> Result<Self> {
         let mut device =
             Self { data: data.to_owned(), image: data.with_extension("img"), is_mounted: false };
         fs::File::create(&device.image)?.set_len(IMAGE_BYTES)?;
@@ -58,7 +61,20 @@ impl Device {
             .args(["-q", "-J", "size=16", "-d"])
             .args([data, &device.image]))?;
         device.mount()?;
+        // Some servers refuse to initialize a directory that is not empty.
+        fs::remove_dir(data.join("lost+found"))?;
         Ok(device)
+    }
+
+    /// Unmounts the device that a killed harness has left on a data directory, if there is one.
+    pub(crate) fn remove_orphan(data: &Path) -> Result<()> {
+        let (image, device) =
+            (data.with_extension("img"), |it: &Path| Some(it.metadata().ok()?.dev()));
+        if device(&image).zip(device(data)).is_some_and(|(outer, inner)| outer != inner) {
+            run(Command::new("umount").arg(data))?;
+            fs::remove_file(image)?;
+        }
+        Ok(())
     }
 
     fn mount(&mut self) -> Result<()> {
@@ -76,11 +92,10 @@ impl Device {
         Ok(())
     }
 
-    /// Simulates a power cut for a node that was just killed, and copies the surviving files into
-    /// its directory. Returns whether a file that was never synced was lost. If it was not, the cut
-    /// proves nothing.
-    pub(super) fn cut(mut self) -> Result<bool> {
-        let (unsynced, survived) = (self.data.join(UNSYNCED), self.data.with_extension("survived"));
+    /// Simulates a power cut for a node that was just killed. It has an effect if a file that was
+    /// never synced is lost.
+    pub(crate) fn cut_power(&mut self) -> Result<Effect> {
+        let unsynced = self.data.join(UNSYNCED);
         fs::write(&unsynced, UNSYNCED)?;
         run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(&self.data))?;
         self.unmount()?;
@@ -89,11 +104,20 @@ impl Device {
         if unsynced.exists() {
             fs::remove_file(unsynced)?;
         }
+        Ok(if is_lost {
+            Effect::Measured("its device lost what was not synced".into())
+        } else {
+            Effect::None("its device kept a file that was not synced".into())
+        })
+    }
+
+    /// Removes the device of a stopped node, and copies its files into the node's directory.
+    pub(crate) fn detach(mut self) -> Result<()> {
+        let survived = self.data.with_extension("survived");
         run(Command::new("cp").arg("-a").args([&self.data, &survived]))?;
         self.unmount()?;
         fs::remove_dir_all(&self.data)?;
-        fs::rename(survived, &self.data)?;
-        Ok(is_lost)
+        Ok(fs::rename(survived, &self.data)?)
     }
 }
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::archive::Record;
 use crate::binaries::invocation;
-use crate::cluster::{NotANode, Reads};
+use crate::cluster::{NODES, NODES_WITH_PARTITIONS, NotANode, Reads};
 use crate::command::{self, Failure, UNUSABLE, VOID};
 use crate::exec::{self, Choices, Test, USUAL_FAULTS, Unusable};
-use crate::nemesis::schedule::seconds_min;
+use crate::nemesis::schedule::{Timing, seconds_min};
 use crate::nemesis::{Fault, catalog};
 use crate::outcome::Outcome;
 use crate::report::{self, Report};
@@ -54,6 +54,9 @@ impl System {
         let workloads = parse_workloads(arguments.workload.as_deref().unwrap_or("item"))?;
         let target = target(arguments, &workloads, &faults)?;
         fit(arguments.seconds, &faults)?;
+        let own = if arguments.partitions.is_some() { NODES_WITH_PARTITIONS } else { NODES };
+        let nodes = if target.1.is_empty() { own } else { target.1.len() };
+        faults.iter().try_for_each(|it| it.check_nodes(nodes)).map_err(Failure::unusable)?;
         prepare()?;
         let server = match arguments.target {
             TargetName::Ringleader => command::programs(arguments.server.as_ref(), &[])?.0,
@@ -135,19 +138,12 @@ impl System {
 
 /// Formats the `jepsen` command with these arguments, quoted for a shell.
 pub(super) fn command_line(words: &[String]) -> String {
-    let quoted = words.iter().map(|word| {
-        let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=+,./:".contains(it));
-        if is_plain && !word.is_empty() {
-            word.clone()
-        } else {
-            format!("'{}'", word.replace('\'', "'\\''"))
-        }
-    });
+    let quoted = words.iter().map(|word| command::quoted(word));
     std::iter::once(invocation("jepsen")).chain(quoted).collect::<Vec<_>>().join(" ")
 }
 
 fn fit(seconds: u64, faults: &[Fault]) -> Result<(), Failure> {
-    let (count, least) = (faults.len(), seconds_min(faults.len()));
+    let (count, least) = (faults.len(), seconds_min(faults.iter().map(|it| it.duration)));
     if seconds >= least {
         return Ok(());
     }
@@ -192,6 +188,8 @@ fn test(arguments: &RunArguments) -> Result<Option<Test>, Failure> {
         faults: faults.clone(),
         level: level.clone(),
         env: env.clone(),
+        fault_order: arguments.fault_order,
+        failover_seconds: arguments.failover_seconds,
     };
     Test::read(file, &choices).map(Some).map_err(Failure::with(UNUSABLE))
 }
@@ -270,7 +268,8 @@ fn scenario(
     }
     let is_ours = arguments.target == TargetName::Ringleader;
     if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
-        return Ok(scenario);
+        let timing = Timing::default().with(arguments.fault_order, arguments.failover_seconds);
+        return Ok(Scenario { timing, ..scenario });
     }
     let text = if scenario.validates {
         "--validate needs --target ringleader, and a server with the setting flight_dir"
