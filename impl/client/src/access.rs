@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use ringleader_api::native::{Challenge, NativeRequest, TLS_PROTOCOL, proof};
@@ -65,8 +64,8 @@ impl fmt::Debug for Access {
 
 impl Access {
     /// Enables TLS, and trusts only nodes whose certificate is signed by one of `authorities`
-    /// (PEM). The certificate must be valid for `host` or, if that is `None`, for the IP address at
-    /// which the node is reached.
+    /// (PEM). The certificate must be valid for `host` or, if that is `None`, for the name or IP
+    /// address by which the client was told to reach the node.
     ///
     /// # Errors
     /// Fails if `authorities` contains no certificate, or `host` is not a valid name.
@@ -118,13 +117,13 @@ impl Access {
 }
 
 impl Tls {
-    /// Encrypts a connection to the node at `address`.
+    /// Encrypts a connection to the node that is reached as `name`.
     pub(crate) async fn connect(
         &self,
         stream: TcpStream,
-        address: IpAddr,
+        name: &ServerName<'static>,
     ) -> io::Result<TlsStream<TcpStream>> {
-        let host = self.host.clone().unwrap_or_else(|| ServerName::from(address));
+        let host = self.host.as_ref().unwrap_or(name).clone();
         self.connector.connect(host, stream).await
     }
 }

@@ -5,17 +5,19 @@
 //! reported as unknown, and the caller decides.
 
 use std::hash::{BuildHasher, RandomState};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use ringleader_api::native::{NativeAnswer, NativeRequest};
+use ringleader_api::native::{NativeAnswer, NativeRequest, is_read};
 use ringleader_item::{Delete, Get, PackedItem, Put};
 use serde_json::Value;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::runtime::{self, Handle};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::access::Access;
+use crate::host::Host;
 use crate::native::{Native, document, item, json_request};
 use crate::outcome::{Outcome, Reason};
 use crate::session::Session;
@@ -40,10 +42,8 @@ const LOOK_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 /// forwards requests in the meantime, which is slower.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// The prefixes of the names of read-only operations.
-const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "Describe", "List"];
-
-/// A client of the nodes of one group. All requests go over one connection, which clones share.
+/// A client of the nodes of one group. All requests from one runtime go over one connection, which
+/// clones share.
 ///
 /// ```no_run
 /// # async fn example() {
@@ -58,14 +58,13 @@ const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "De
 /// ```
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    nodes: Vec<SocketAddr>,
+    nodes: Vec<Host>,
     access: Access,
     session: Option<Session>,
     timeout: Duration,
-    current: Arc<Mutex<Current>>,
-    /// The lock that is held by the task that searches for the leader. All other requests wait, and
-    /// use that task's result.
-    looking: Arc<tokio::sync::Mutex<()>>,
+    /// The state of each runtime that uses this client. A connection works only while the runtime
+    /// that opened it runs, so runtimes share none.
+    runtimes: Arc<Mutex<Vec<(runtime::Id, Current)>>>,
 }
 
 /// The node to which requests are currently sent, and the state of the search for it.
@@ -79,6 +78,16 @@ struct Current {
     next: usize,
     /// How long the next search waits for a node, if that is longer than [`LOOK_TIMEOUT`].
     connect_timeout: Duration,
+    /// The lock that is held by the task that searches for the leader. All other requests wait, and
+    /// use that task's result.
+    looking: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Current {
+    /// Returns whether the runtime has a connection, or is searching for one.
+    fn is_in_use(&self) -> bool {
+        self.node.as_ref().is_some_and(Native::is_connected) || Arc::strong_count(&self.looking) > 1
+    }
 }
 
 impl Cluster {
@@ -89,16 +98,41 @@ impl Cluster {
     /// Panics if `nodes` is empty.
     #[must_use]
     pub fn new(nodes: impl IntoIterator<Item = SocketAddr>, timeout: Duration) -> Self {
-        let nodes: Vec<SocketAddr> = nodes.into_iter().collect();
+        let nodes: Vec<Host> = nodes.into_iter().map(Host::from).collect();
         assert!(!nodes.is_empty(), "a group has at least one node");
-        let (access, current, looking) = Default::default();
-        Self { nodes, access, session: None, timeout, current, looking }
+        Self::of(nodes, timeout)
+    }
+
+    /// Like [`Cluster::new`], for nodes that are given as `HOST:PORT`. The names are resolved at each
+    /// search for the leader, and each address of a name counts as a node.
+    ///
+    /// # Errors
+    /// When `hosts` is empty, or one of them has another form.
+    pub fn from_hosts(
+        hosts: impl IntoIterator<Item = impl AsRef<str>>,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let nodes = hosts.into_iter().map(|it| Host::parse(it.as_ref()));
+        let nodes = nodes.collect::<io::Result<Vec<_>>>()?;
+        if nodes.is_empty() {
+            return Err(io::Error::new(ErrorKind::InvalidInput, "no host is given"));
+        }
+        Ok(Self::of(nodes, timeout))
+    }
+
+    fn of(nodes: Vec<Host>, timeout: Duration) -> Self {
+        Self { nodes, access: Access::default(), session: None, timeout, runtimes: Arc::default() }
+    }
+
+    /// Returns the time after which each request has ended.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// Uses these TLS settings and credentials to connect to the nodes.
     #[must_use]
     pub fn with_access(self, access: Access) -> Self {
-        Self { access, session: self.session, ..Self::new(self.nodes, self.timeout) }
+        Self { access, session: self.session, ..Self::of(self.nodes, self.timeout) }
     }
 
     /// Makes all requests in this session. The connection stays shared with earlier clones.
@@ -154,7 +188,7 @@ impl Cluster {
                 Outcome::Unknown(_) => is_read,
             };
             if goes_on || matches!(outcome, Outcome::Unknown(_)) {
-                self.current().since = None;
+                self.current(|it| it.since = None);
             }
             if matches!(outcome, Outcome::Unknown(_)) {
                 read_timeout = read_timeout.saturating_mul(2);
@@ -168,8 +202,16 @@ impl Cluster {
         }
     }
 
-    fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Applies `work` to the state of the calling runtime.
+    fn current<T>(&self, work: impl FnOnce(&mut Current) -> T) -> T {
+        let id = Handle::current().id();
+        let mut runtimes = self.runtimes.lock().unwrap_or_else(PoisonError::into_inner);
+        let at = runtimes.iter().position(|it| it.0 == id).unwrap_or_else(|| {
+            runtimes.retain(|it| it.1.is_in_use());
+            runtimes.push((id, Current::default()));
+            runtimes.len() - 1
+        });
+        work(&mut runtimes[at].1)
     }
 
     /// Returns the node to send requests to: the leader, or else any node that answers.
@@ -178,7 +220,7 @@ impl Cluster {
             return Ok(node);
         }
         let found = async {
-            let looking = Arc::clone(&self.looking).lock_owned().await;
+            let looking = self.current(|it| Arc::clone(&it.looking)).lock_owned().await;
             if let Some(node) = self.fresh() {
                 return Ok(node);
             }
@@ -196,45 +238,57 @@ impl Cluster {
 
     /// Keeps the current node if it is still the leader, and otherwise searches for another.
     async fn choose(&self) -> Result<Native, Reason> {
-        let known = self.current().node.take();
+        let known = self.current(|it| it.node.take());
         let node = match known {
             Some(node) if node.leads().await => node,
             Some(_) | None => self.look().await?,
         };
-        let mut current = self.current();
-        (current.node, current.since) = (Some(node.clone()), Some(Instant::now()));
+        self.current(|it| (it.node, it.since) = (Some(node.clone()), Some(Instant::now())));
         Ok(node)
     }
 
     /// Returns the current node if it was chosen recently, is still connected, and no request has
     /// failed on it since.
     fn fresh(&self) -> Option<Native> {
-        let current = self.current();
-        let is_fresh = current.since.is_some_and(|since| since.elapsed() < LOOK_AGAIN);
-        current.node.clone().filter(|node| is_fresh && node.is_connected())
+        let (node, since) = self.current(|it| (it.node.clone(), it.since));
+        let is_fresh = since.is_some_and(|since| since.elapsed() < LOOK_AGAIN);
+        node.filter(|node| is_fresh && node.is_connected())
     }
 
     /// Asks each node in turn whether it is the leader. Returns the leader, or else the first node
     /// that answered.
     async fn look(&self) -> Result<Native, Reason> {
-        let (first, connect_timeout) = {
-            let current = self.current();
-            (current.next, current.connect_timeout.max(LOOK_TIMEOUT))
-        };
+        let (first, connect_timeout) =
+            self.current(|it| (it.next, it.connect_timeout.max(LOOK_TIMEOUT)));
         let (mut any, mut reason) = (None, Reason::new("not connected", "no node answers"));
         let mut has_timed_out = false;
-        for step in 0..self.nodes.len() {
-            let (at, began) = ((first + step) % self.nodes.len(), Instant::now());
+        let mut nodes = Vec::new();
+        for host in &self.nodes {
+            match timeout(connect_timeout, host.resolve()).await {
+                Ok(Ok(found)) => nodes.extend(found.into_iter().map(|it| (host, it))),
+                Ok(Err(error)) => reason = Reason::new("not connected", error),
+                Err(_) => {
+                    has_timed_out = true;
+                    reason =
+                        Reason::new("not connected", format!("{host} is not resolved in time"));
+                }
+            }
+        }
+        for step in 0..nodes.len() {
+            let (at, began) = ((first + step) % nodes.len(), Instant::now());
             // Start the next search after this node. If it is chosen now, the next search will be
             // for its replacement.
-            self.current().next = at + 1;
-            match Native::connect_with(self.nodes[at], &self.access, connect_timeout).await {
+            self.current(|it| it.next = at + 1);
+            let (host, address) = nodes[at];
+            match Native::open(host, &self.access, connect_timeout, Some(address)).await {
                 Ok(node) => {
                     let Some(leads) = node.says_it_leads().await else {
                         has_timed_out = true;
                         continue;
                     };
-                    self.current().connect_timeout = (2 * began.elapsed()).min(LOOK_TIMEOUT_MAX);
+                    self.current(|it| {
+                        it.connect_timeout = (2 * began.elapsed()).min(LOOK_TIMEOUT_MAX);
+                    });
                     if leads {
                         return Ok(node);
                     }
@@ -250,14 +304,10 @@ impl Cluster {
             }
         }
         if any.is_none() && has_timed_out {
-            self.current().connect_timeout = (2 * connect_timeout).min(LOOK_TIMEOUT_MAX);
+            self.current(|it| it.connect_timeout = (2 * connect_timeout).min(LOOK_TIMEOUT_MAX));
         }
         any.ok_or(reason)
     }
-}
-
-pub(crate) fn is_read(operation: &str) -> bool {
-    READS.iter().any(|read| operation.starts_with(read))
 }
 
 fn too_late() -> Reason {

@@ -3,6 +3,7 @@
 //! A failure before the request is handed to the connection is *refused*: the request had no effect.
 //! Any later failure is *unknown*.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -13,8 +14,10 @@ use hyper::{Method, Request, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::runtime::{self, Handle};
 use tokio::time::Instant;
 
+use crate::host::Host;
 use crate::http::Connection;
 use crate::outcome::{Outcome, Reason};
 use crate::request::{self, Call, Condition, ErrorBody, GetBody, Item, Status};
@@ -25,9 +28,9 @@ const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 const SESSION: HeaderName = HeaderName::from_static(ringleader_api::session::HEADER);
 
-/// The maximum length of an answer. A page of query results is 1 MB, and its JSON can be a few
-/// times that.
-const ANSWER_LENGTH_MAX: usize = 16 << 20;
+/// The maximum length of an answer's JSON. A batch reads 16 MiB of items, and their JSON can be
+/// many times as long.
+pub(crate) const JSON_LENGTH_MAX: usize = 256 << 20;
 
 /// The header with the signing time, for servers that require it but do not check it.
 const SIGNED_AT: &str = "x-amz-date";
@@ -35,12 +38,13 @@ const SOME_TIME: &str = "20260101T000000Z";
 
 /// A client of one node. Requests are sent one at a time and never twice.
 pub struct Client {
-    node: SocketAddr,
+    node: Host,
     timeout: Duration,
     authorization: Option<HeaderValue>,
     session: Option<Session>,
-    /// The open connection. It is kept only if its last exchange succeeded.
-    connection: Option<Connection>,
+    /// The open connection. It is kept only if its last exchange succeeded, and is used only on the
+    /// runtime that drives it.
+    connection: Option<(runtime::Id, Connection)>,
     connections: u64,
 }
 
@@ -64,6 +68,18 @@ impl Client {
     /// including the time to connect. Nothing is sent before the first request.
     #[must_use]
     pub fn new(node: SocketAddr, timeout: Duration) -> Self {
+        Self::of(node.into(), timeout)
+    }
+
+    /// Like [`Client::new`], for a node that is given as `HOST:PORT`.
+    ///
+    /// # Errors
+    /// When `host` has another form.
+    pub fn from_host(host: &str, timeout: Duration) -> io::Result<Self> {
+        Ok(Self::of(Host::parse(host)?, timeout))
+    }
+
+    fn of(node: Host, timeout: Duration) -> Self {
         Self { node, timeout, authorization: None, session: None, connection: None, connections: 0 }
     }
 
@@ -156,18 +172,13 @@ impl Client {
     /// knows.
     #[must_use]
     pub fn is_connected(&self) -> bool {
-        self.connection.as_ref().is_some_and(|connection| !connection.is_closed())
+        self.connection.as_ref().is_some_and(|(_, connection)| !connection.is_closed())
     }
 
     async fn perform(&mut self, call: Call) -> Outcome<Bytes> {
         let body = Full::new(Bytes::from(call.body.to_string()));
         let mut request = self.request(Method::POST, "/", body);
-        let is_of_streams = matches!(
-            call.operation.as_str(),
-            "ListStreams" | "DescribeStream" | "GetShardIterator" | "GetRecords"
-        );
-        let service = if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" };
-        let target = format!("{service}_20120810.{}", call.operation);
+        let target = ringleader_api::header::target(&call.operation);
         let target = HeaderValue::try_from(target).expect("operations are ASCII words");
         request.headers_mut().insert(TARGET, target);
         request
@@ -213,7 +224,7 @@ impl Client {
         if let Some(authorization) = &self.authorization {
             builder = builder.header(AUTHORIZATION, authorization).header(SIGNED_AT, SOME_TIME);
         }
-        builder.body(body).expect("every path is well formed, and so is every socket address")
+        builder.body(body).expect("every path is well formed, and so is every host")
     }
 
     /// Sends one request and waits for its answer. After any failure the connection is dropped, so
@@ -230,12 +241,13 @@ impl Client {
             return Err(NoAnswer::Lost(Reason::new("no answer", waited)));
         };
         let answer = answer?;
-        self.connection = Some(connection);
+        self.connection = Some((Handle::current().id(), connection));
         Ok(answer)
     }
 
     async fn connected(&mut self, deadline: Instant) -> Result<Connection, NoAnswer> {
-        if let Some(mut connection) = self.connection.take()
+        if let Some((runtime, mut connection)) = self.connection.take()
+            && runtime == Handle::current().id()
             && connection.is_ready().await
         {
             return Ok(connection);
@@ -244,7 +256,7 @@ impl Client {
             NoAnswer::NotSent(Reason::new("not connected", error.to_string()))
         };
         self.connections += 1;
-        match tokio::time::timeout_at(deadline, connect(self.node)).await {
+        match tokio::time::timeout_at(deadline, connect(&self.node)).await {
             Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(not_connected(&error)),
             Err(elapsed) => Err(not_connected(&elapsed)),
@@ -252,8 +264,8 @@ impl Client {
     }
 }
 
-async fn connect(node: SocketAddr) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
-    let stream = TcpStream::connect(node).await?;
+async fn connect(node: &Host) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
+    let stream = TcpStream::connect(&*node.resolve().await?).await?;
     stream.set_nodelay(true)?;
     let (connection, driver) = Connection::over(stream).await?;
     tokio::spawn(driver);
@@ -264,7 +276,7 @@ async fn send(
     connection: &mut Connection,
     request: Request<Full<Bytes>>,
 ) -> Result<HttpResponse, NoAnswer> {
-    match connection.send(request, ANSWER_LENGTH_MAX).await.map(hyper::Response::into_parts) {
+    match connection.send(request, JSON_LENGTH_MAX).await.map(hyper::Response::into_parts) {
         Ok((head, body)) => Ok(HttpResponse {
             status: head.status,
             body,
@@ -298,12 +310,12 @@ pub(crate) fn judge(answer: &HttpResponse) -> Outcome<Bytes> {
         if error.name() == "ConditionalCheckFailedException" {
             return Outcome::ConditionFailed { old: error.item };
         }
-        return Outcome::Refused(reason(answer.status, &error));
+        return Outcome::Refused(reason(answer.status, error));
     }
-    Outcome::Unknown(reason(answer.status, &error))
+    Outcome::Unknown(reason(answer.status, error))
 }
 
-fn reason(status: StatusCode, error: &ErrorBody) -> Reason {
+fn reason(status: StatusCode, error: ErrorBody) -> Reason {
     let code = if error.name().is_empty() { status.as_str() } else { error.name() };
-    Reason::new(code, &error.message)
+    Reason { code: code.to_owned(), message: error.message, cancellations: error.cancellations }
 }

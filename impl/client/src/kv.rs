@@ -132,6 +132,14 @@ impl KvClient {
         Self { client: Client::new(node, timeout), signer: None }
     }
 
+    /// Like [`KvClient::new`], for a node that is given as `HOST:PORT`.
+    ///
+    /// # Errors
+    /// When `host` has another form.
+    pub fn from_host(host: &str, timeout: Duration) -> std::io::Result<Self> {
+        Ok(Self { client: Client::from_host(host, timeout)?, signer: None })
+    }
+
     /// Signs every request with Signature Version 4, for a node that has `credentials`.
     #[must_use]
     pub fn signing(

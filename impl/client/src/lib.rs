@@ -6,10 +6,9 @@
 //! use std::time::Duration;
 //!
 //! # async fn put() -> Result<(), Box<dyn std::error::Error>> {
-//! let cluster = Cluster::new(vec!["127.0.0.1:8000".parse()?], Duration::from_secs(5));
+//! let cluster = Cluster::from_hosts(["localhost:8000"], Duration::from_secs(5))?;
 //! let item = PackedItem::pack(&Item::from([("id", "a".into())]));
-//! let outcome = cluster.put(Put::new(TableName::new("orders")?, item)).await;
-//! println!("{outcome:?}"); // Ok, ConditionFailed, Refused or Unknown
+//! cluster.put(Put::new(TableName::new("orders")?, item)).await.into_result()?;
 //! # Ok(())
 //! # }
 //! ```
@@ -25,6 +24,7 @@
 //! provides the calls of Dynamo mode. With a [`Session`], eventually consistent reads never go back
 //! in time.
 
+mod host;
 mod outcome;
 mod request;
 mod session;
@@ -44,7 +44,7 @@ pub use access::Access;
 pub use cluster::Cluster;
 pub use connection::Client;
 pub use native::Native;
-pub use outcome::{Outcome, Reason};
+pub use outcome::{Cancellation, Error, Outcome, Reason};
 pub use regions::Regions;
 pub use request::{Condition, InjectedFaults, Item, Status};
 pub use ringleader_item as item;

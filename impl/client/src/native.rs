@@ -25,7 +25,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::access::{Access, Identity};
-use crate::connection::{HttpResponse, judge, parsed};
+use crate::connection::{HttpResponse, JSON_LENGTH_MAX, judge, parsed};
+use crate::host::Host;
 use crate::outcome::{Outcome, Reason};
 use crate::session::Session;
 
@@ -37,7 +38,8 @@ const READ_BYTES: usize = 64 << 10;
 const UNSENT_BYTES_MAX: usize = 64 << 20;
 
 /// A connection to one node. Clones share the connection, which closes when the last clone is
-/// dropped.
+/// dropped. The runtime that opened the connection drives it, so that runtime must keep running.
+/// A [`Cluster`](crate::Cluster) has no such tie.
 ///
 /// ```no_run
 /// # async fn example() -> std::io::Result<()> {
@@ -108,6 +110,16 @@ impl Shared {
     }
 }
 
+/// Marks the connection as broken when its reading task is dropped together with its runtime.
+struct Reader(Arc<Shared>);
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.0
+            .break_off(&Reason::new("broken", "the runtime that opened the connection has ended"));
+    }
+}
+
 impl Native {
     /// Connects to a node that requires neither TLS nor authentication. Each request then waits at
     /// most `timeout` for its answer.
@@ -128,15 +140,40 @@ impl Native {
         access: &Access,
         timeout: Duration,
     ) -> io::Result<Self> {
+        Self::open(&node.into(), access, timeout, Some(node)).await
+    }
+
+    /// Like [`Native::connect_with`], for a node that is given as `HOST:PORT`.
+    ///
+    /// # Errors
+    /// As for [`Native::connect_with`], and when `host` has another form or cannot be resolved.
+    pub async fn connect_to_host(
+        host: &str,
+        access: &Access,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        Self::open(&Host::parse(host)?, access, timeout, None).await
+    }
+
+    /// Connects to `host` at `address`, or else at the first of its addresses that accepts.
+    pub(crate) async fn open(
+        host: &Host,
+        access: &Access,
+        timeout: Duration,
+        address: Option<SocketAddr>,
+    ) -> io::Result<Self> {
         let mut step = "the TCP connection";
         let connecting = async {
-            let stream = TcpStream::connect(node).await?;
+            let stream = match address {
+                Some(address) => TcpStream::connect(address).await?,
+                None => TcpStream::connect(&*host.resolve().await?).await?,
+            };
             step = "the TLS handshake";
             stream.set_nodelay(true)?;
             let connection = match access.tls() {
                 None => Self::over(stream.into_split(), timeout),
                 Some(tls) => {
-                    let encrypted = tls.connect(stream, node.ip()).await?;
+                    let encrypted = tls.connect(stream, &host.name).await?;
                     Self::over(tokio::io::split(encrypted), timeout)
                 }
             };
@@ -144,6 +181,8 @@ impl Native {
                 step = "the sign-in";
                 connection.sign_in(identity).await?;
             }
+            // A node of an earlier release refuses this request, which does no harm.
+            drop(connection.hand_over(&NativeRequest::AcceptParts));
             Ok(connection)
         };
         let connected = tokio::time::timeout(timeout, connecting).await;
@@ -170,7 +209,7 @@ impl Native {
     ) -> Self {
         let shared = Arc::new(Shared::default());
         let tasks = [
-            tokio::spawn(read_answers(reads, Arc::clone(&shared))),
+            tokio::spawn(read_answers(reads, Reader(Arc::clone(&shared)))),
             tokio::spawn(write_requests(writes, Arc::clone(&shared))),
         ];
         Self { connection: Arc::new(Connection { shared, tasks }), timeout, session: None }
@@ -318,7 +357,8 @@ pub(crate) fn document(outcome: Outcome<NativeAnswer>) -> Outcome<Value> {
         | NativeAnswer::Failed { .. }
         | NativeAnswer::Leads(_)
         | NativeAnswer::Challenge(_)
-        | NativeAnswer::SignedIn => misfit(),
+        | NativeAnswer::SignedIn
+        | NativeAnswer::Part(_) => misfit(),
     })
 }
 
@@ -329,7 +369,8 @@ pub(crate) fn item(outcome: Outcome<NativeAnswer>) -> Outcome<Option<PackedItem>
         | NativeAnswer::Failed { .. }
         | NativeAnswer::Leads(_)
         | NativeAnswer::Challenge(_)
-        | NativeAnswer::SignedIn => misfit(),
+        | NativeAnswer::SignedIn
+        | NativeAnswer::Part(_) => misfit(),
     })
 }
 
@@ -370,8 +411,9 @@ async fn write_requests(mut writes: impl AsyncWrite + Unpin, shared: Arc<Shared>
     }
 }
 
-async fn read_answers(mut reads: impl AsyncRead + Unpin, shared: Arc<Shared>) {
-    let mut bytes = BytesMut::with_capacity(READ_BYTES);
+async fn read_answers(mut reads: impl AsyncRead + Unpin, reader: Reader) {
+    let shared = &reader.0;
+    let (mut bytes, mut parts) = (BytesMut::with_capacity(READ_BYTES), Vec::new());
     loop {
         bytes.reserve(READ_BYTES);
         match reads.read_buf(&mut bytes).await {
@@ -381,23 +423,39 @@ async fn read_answers(mut reads: impl AsyncRead + Unpin, shared: Arc<Shared>) {
             Ok(_) => {}
             Err(error) => return shared.break_off(&Reason::new("broken", error)),
         }
-        if let Err(error) = take_answers(&mut bytes, &shared) {
+        if let Err(error) = take_answers(&mut bytes, &mut parts, shared) {
             return shared.break_off(&Reason::new("unreadable", error));
         }
     }
 }
 
+/// Hands the complete answers in `bytes` to their callers. `parts` holds the beginning of a long
+/// answer, whose frames arrive in a row.
 fn take_answers(
     bytes: &mut BytesMut,
+    parts: &mut Vec<u8>,
     shared: &Shared,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     while let Some(Exchange { id, content }) = exchange::take_answer(bytes)? {
-        let answer = if codec::variant(&content) == Some(IN_SESSION) {
+        let mut answer: Answered = if codec::variant(&content) == Some(IN_SESSION) {
             let answer: InSession<_> = codec::decode(&content, ANSWER_LENGTH_MAX)?;
             (answer.content, Some(answer.token))
         } else {
             (codec::decode(&content, ANSWER_LENGTH_MAX)?, None)
         };
+        if let NativeAnswer::Part(piece) = &mut answer.0 {
+            (parts.len() < JSON_LENGTH_MAX).ok_or("an answer is too long")?;
+            parts.append(piece);
+            continue;
+        }
+        if !parts.is_empty() {
+            let (NativeAnswer::Json(body) | NativeAnswer::Failed { body, .. }) = &mut answer.0
+            else {
+                return Err("the parts of an answer have no end".into());
+            };
+            parts.append(body);
+            *body = std::mem::take(parts);
+        }
         let reply = shared.state().open.remove(&id);
         // The caller may have given up.
         let _ = reply.map(|reply| reply.send(answer));

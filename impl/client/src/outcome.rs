@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde::Deserialize;
+
 use crate::request::Item;
 
 /// The outcome of one request.
@@ -10,6 +12,7 @@ use crate::request::Item;
 /// recorded as refused must never be observed, whereas a write that is recorded as unknown may take
 /// effect at any later time.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "the request may have failed; match the outcome, or call `into_result`"]
 pub enum Outcome<T> {
     /// The node answered that it did what was asked.
     Ok(T),
@@ -29,6 +32,19 @@ pub enum Outcome<T> {
 }
 
 impl<T> Outcome<T> {
+    /// Converts the outcome for use with the operator `?`.
+    ///
+    /// # Errors
+    /// Fails for every outcome but `Ok`. After [`Error::Unknown`], a write may still take effect.
+    pub fn into_result(self) -> Result<T, Error> {
+        match self {
+            Self::Ok(value) => Ok(value),
+            Self::ConditionFailed { old } => Err(Error::ConditionFailed { old }),
+            Self::Refused(reason) => Err(Error::Refused(reason)),
+            Self::Unknown(reason) => Err(Error::Unknown(reason)),
+        }
+    }
+
     /// Applies `change` to the value of a successful outcome, and leaves any other outcome
     /// unchanged.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
@@ -46,6 +62,52 @@ impl<T> Outcome<T> {
     }
 }
 
+impl<T> From<Outcome<T>> for Result<T, Error> {
+    fn from(outcome: Outcome<T>) -> Self {
+        outcome.into_result()
+    }
+}
+
+/// An [`Outcome`] other than `Ok`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Error {
+    /// The write's condition did not hold; nothing was written.
+    ConditionFailed {
+        /// The item that failed the condition, if there was one and the node reported it.
+        old: Option<Item>,
+    },
+    /// The request definitely had no effect.
+    Refused(Reason),
+    /// The request may have taken effect, and may still take effect later.
+    Unknown(Reason),
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ConditionFailed { .. } => f.write_str("the condition did not hold"),
+            Self::Refused(reason) => write!(f, "the request had no effect: {reason}"),
+            Self::Unknown(reason) => write!(f, "the request may have taken effect: {reason}"),
+        }
+    }
+}
+
+impl std::error::Error for Error {}
+
+/// What one action contributed to the cancellation of its transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Cancellation {
+    /// For example `ConditionalCheckFailed` or `TransactionConflict`. An action that is not to
+    /// blame has the code `None`.
+    pub code: String,
+    /// The node's explanation, if it gave one.
+    pub message: Option<String>,
+    /// The item that failed the action's condition, if the action asked for it.
+    pub item: Option<Item>,
+}
+
 /// Why a request was refused or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reason {
@@ -54,6 +116,9 @@ pub struct Reason {
     pub code: String,
     /// The error message from the node or the operating system.
     pub message: String,
+    /// For a canceled transaction, one entry for each of its actions, in the order of the request.
+    /// Empty for any other error.
+    pub cancellations: Vec<Cancellation>,
 }
 
 impl Reason {
@@ -63,7 +128,7 @@ impl Reason {
     }
 
     pub(crate) fn new(code: impl Into<String>, message: impl fmt::Display) -> Self {
-        Self { code: code.into(), message: message.to_string() }
+        Self { code: code.into(), message: message.to_string(), cancellations: Vec::new() }
     }
 }
 

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ringleader_api::native::{NativeAnswer, NativeRequest};
+use ringleader_api::native::{NativeAnswer, NativeRequest, is_read};
 use ringleader_item::{Delete, Get, PackedItem, Put};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, is_read};
+use crate::cluster::Cluster;
 use crate::native::{document, item, json_request};
 use crate::outcome::Outcome;
 
@@ -51,7 +51,9 @@ struct Region {
 struct State {
     /// The time at which the region last failed, or `None` if it has answered since.
     failed: Option<Instant>,
-    is_probed: bool,
+    /// While a probe runs, the time by which it will have ended. A flag would stay set if the
+    /// probe's runtime stopped.
+    probed_until: Option<Instant>,
 }
 
 impl Regions {
@@ -157,14 +159,15 @@ impl Region {
 
     fn probe_after(self: &Arc<Self>, pause: Duration) {
         let mut state = self.state();
-        if state.is_probed || state.failed.is_none_or(|it| it.elapsed() < pause) {
+        let is_probed = state.probed_until.is_some_and(|it| Instant::now() < it);
+        if is_probed || state.failed.is_none_or(|it| it.elapsed() < pause) {
             return;
         }
-        state.is_probed = true;
+        state.probed_until = Some(Instant::now() + self.cluster.timeout());
         let region = Arc::clone(self);
         tokio::spawn(async move {
             region.note(&region.cluster.call("ListTables", &json!({"Limit": 1})).await);
-            region.state().is_probed = false;
+            region.state().probed_until = None;
         });
     }
 }

@@ -3,6 +3,8 @@
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::outcome::Cancellation;
+
 /// An item or a key in DynamoDB's JSON: attribute name to `{"S": ..}`, `{"N": ..}` and so on.
 pub type Item = Map<String, Value>;
 
@@ -131,6 +133,8 @@ pub(crate) struct ErrorBody {
     pub(crate) message: String,
     #[serde(rename = "Item")]
     pub(crate) item: Option<Item>,
+    #[serde(rename = "CancellationReasons")]
+    pub(crate) cancellations: Vec<Cancellation>,
 }
 
 impl ErrorBody {

@@ -53,6 +53,9 @@ async fn converse(mut stream: TcpStream, leads: bool, script: Script, count: Arc
                 codec::decode(&asked.content, 1_000).expect("it is a request");
             let deed = if request == NativeRequest::Leads {
                 Deed::Answer(NativeAnswer::Leads(leads))
+            } else if request == NativeRequest::AcceptParts {
+                // Answer like a node of an earlier release.
+                Deed::Answer(NativeAnswer::Failed { status: 400, body: Vec::new() })
             } else {
                 script(count.fetch_add(1, Ordering::Relaxed))
             };
@@ -203,6 +206,44 @@ async fn requests_for_a_node_that_takes_none_do_not_pile_up() {
     panic!("400 MB wait to be sent");
 }
 
+#[tokio::test]
+async fn a_node_is_found_by_its_name() {
+    let node = FakeNode::start(true, |_| done()).await;
+    let (host, time) = (format!("localhost:{}", node.address.port()), Duration::from_secs(10));
+    let cluster = Cluster::from_hosts([&host], time).expect("it is a name");
+    assert_eq!(cluster.put(put()).await.into_result(), Ok(None));
+    let node = Native::connect_to_host(&host, &Access::default(), time).await.expect("it listens");
+    assert_eq!(node.put(put()).await.into_result(), Ok(None));
+    for wrong in ["localhost", "http://localhost:80", "a b:80", ":80", "::1:80", "a:99999"] {
+        let error = Cluster::from_hosts([wrong], time).expect_err(wrong);
+        assert!(error.to_string().contains(wrong), "{error}");
+    }
+}
+
+#[test]
+fn a_client_works_in_a_second_runtime_whether_the_first_is_idle_or_gone() {
+    let runtime =
+        || runtime::Builder::new_current_thread().enable_all().build().expect("it starts");
+    let (started, address) = std::sync::mpsc::channel();
+    let (_running, stopped) = tokio::sync::oneshot::channel::<()>();
+    std::thread::spawn(move || {
+        runtime().block_on(async {
+            started.send(FakeNode::start(true, |_| done()).await.address).expect("the test waits");
+            let _ = stopped.await;
+        });
+    });
+    let (address, time) = (address.recv().expect("it listens"), Duration::from_secs(10));
+    let (cluster, idle) = (Cluster::new([address], time), runtime());
+    assert_eq!(idle.block_on(cluster.put(put())), Outcome::Ok(None));
+    for _ in 0..5 {
+        assert_eq!(runtime().block_on(cluster.put(put())), Outcome::Ok(None));
+    }
+    assert_eq!(cluster.runtimes.lock().expect("nobody panics").len(), 2);
+
+    let orphan = runtime().block_on(Native::connect(address, time)).expect("it listens");
+    assert!(matches!(idle.block_on(orphan.put(put())), Outcome::Refused(_)));
+}
+
 fn regions(nodes: [&FakeNode; 2]) -> crate::Regions {
     crate::Regions::new(nodes.map(|it| Cluster::new([it.address], Duration::from_millis(500))))
 }
@@ -216,7 +257,7 @@ async fn a_failed_region_is_avoided_but_only_for_items() {
     let refused = east.asked();
     assert_eq!(client.clone().get(get()).await, Outcome::Ok(None));
     assert_eq!((client.current(), east.asked()), (1, refused));
-    client.call("DeleteTable", &Value::Null).await;
+    assert!(matches!(client.call("DeleteTable", &Value::Null).await, Outcome::Refused(_)));
     assert!(east.asked() > refused && west.asked() == 2);
 }
 

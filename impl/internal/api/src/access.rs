@@ -165,6 +165,15 @@ impl Call {
         tables
     }
 
+    /// Returns whether this call only reads.
+    #[must_use]
+    pub fn is_read(&self) -> bool {
+        if let Self::Statements(statements) = self {
+            return statements.actions().iter().all(|it| it.0 == "PartiQLSelect");
+        }
+        crate::native::is_read(self.operation())
+    }
+
     /// Returns whether this is an operation on items.
     #[must_use]
     pub fn is_on_items(&self) -> bool {

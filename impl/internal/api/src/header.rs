@@ -35,6 +35,14 @@ pub fn body_checksum(body: &[u8]) -> u32 {
     crc32fast::hash(body)
 }
 
+/// Returns the value of `X-Amz-Target` for an operation of `DynamoDB` or of its Streams.
+#[must_use]
+pub fn target(operation: &str) -> String {
+    let is_of_streams = crate::streams::OPERATIONS.contains(&operation);
+    let prefix = if is_of_streams { crate::streams::TARGET_PREFIX } else { TARGET_PREFIX };
+    format!("{prefix}{operation}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,6 @@
 //! HTTP.
 
 use crate::expression::predicate::check_condition;
-use crate::header::TARGET_PREFIX;
 use crate::{ApiError, Call, Wording, rules};
 use ring::hmac;
 use ringleader_item::limits::STRUCTURE_SIZE_MAX;
@@ -33,6 +32,14 @@ pub fn proof(secret_key: &str, challenge: &Challenge) -> [u8; 32] {
     proof
 }
 
+/// Returns whether the name of an operation shows that it only reads.
+#[must_use]
+pub fn is_read(operation: &str) -> bool {
+    const READS: [&str; 7] =
+        ["Get", "Query", "Scan", "BatchGet", "TransactGet", "Describe", "List"];
+    READS.iter().any(|read| operation.starts_with(read))
+}
+
 /// The memory budget for maps, lists and sets, per byte of the request. A frame may allocate 16
 /// bytes for each of its own, and the rest of those is for copies of strings.
 const STRUCTURE_PER_BYTE: usize = 8;
@@ -44,7 +51,7 @@ const STRUCTURE_PER_BYTE: usize = 8;
 /// As for [`crate::parse_call`], and when a request has so many small parts that it exceeds the
 /// memory limit.
 pub fn parse_json_call(operation: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
-    let target = format!("{TARGET_PREFIX}{operation}");
+    let target = crate::header::target(operation);
     let limit = STRUCTURE_SIZE_MAX + STRUCTURE_PER_BYTE * body.len();
     within(limit, || crate::call::translate(&target, body, wording))?
 }
@@ -93,6 +100,8 @@ pub enum NativeRequest {
         /// The proof, computed from the latest challenge.
         proof: [u8; 32],
     },
+    /// Allow the node to send long answers on this connection in [parts](NativeAnswer::Part).
+    AcceptParts,
 }
 
 /// A node's answer to a native request.
@@ -116,6 +125,9 @@ pub enum NativeAnswer<Stored = PackedItem> {
     Challenge(Challenge),
     /// The sign-in succeeded. Later requests are treated as coming from the key's owner.
     SignedIn,
+    /// The next piece of the JSON of a long answer. The answer itself, a `Json` or a `Failed` with
+    /// the same request id, follows with the last piece.
+    Part(Vec<u8>),
 }
 
 /// The variant index that marks a [`NativeRequest`] or a [`NativeAnswer`] as wrapped with a session
@@ -162,6 +174,9 @@ impl NativeRequest {
     /// variants from a client that has not signed in yet.
     pub const SIGN_IN_VARIANTS: [u32; 2] = [5, 6];
 
+    /// The variant index of [`Self::AcceptParts`].
+    pub const ACCEPT_PARTS_VARIANT: u32 = 7;
+
     /// Returns the operation's name, if the request is one with its own binary form.
     #[must_use]
     pub fn operation(&self) -> Option<&'static str> {
@@ -169,7 +184,11 @@ impl NativeRequest {
             Self::Get(_) => Some("GetItem"),
             Self::Put(_) => Some("PutItem"),
             Self::Delete(_) => Some("DeleteItem"),
-            Self::Json { .. } | Self::Leads | Self::Challenge | Self::SignIn { .. } => None,
+            Self::Json { .. }
+            | Self::Leads
+            | Self::Challenge
+            | Self::SignIn { .. }
+            | Self::AcceptParts => None,
         }
     }
 
@@ -191,7 +210,11 @@ impl NativeRequest {
                 )),
                 paths => paths.unwrap_or_default().iter().try_for_each(rules::check_path),
             },
-            Self::Json { .. } | Self::Leads | Self::Challenge | Self::SignIn { .. } => Ok(()),
+            Self::Json { .. }
+            | Self::Leads
+            | Self::Challenge
+            | Self::SignIn { .. }
+            | Self::AcceptParts => Ok(()),
         }
     }
 }

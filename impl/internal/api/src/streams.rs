@@ -21,6 +21,10 @@ use ringleader_protocols::changes::ShardId;
 /// The prefix of a Streams operation's name in `X-Amz-Target`.
 pub const TARGET_PREFIX: &str = "DynamoDBStreams_20120810.";
 
+/// The names of the operations of Streams.
+pub(crate) const OPERATIONS: [&str; 4] =
+    ["ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"];
+
 /// The stream that an ARN names.
 pub(crate) fn stream_named(arn: &str) -> Option<StreamName> {
     StreamName::parse(arn).ok().map(|(_, name)| name)

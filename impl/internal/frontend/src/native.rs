@@ -5,6 +5,7 @@
 //! and writes all available responses at once. Simple gets, puts and deletes are handled within
 //! that task, and every other request gets its own task.
 
+mod long;
 mod refusal;
 
 use super::connections::Unsent;
@@ -113,6 +114,8 @@ struct Conversation<'a> {
     signed_in_with: Option<SignIn>,
     /// The challenge that the client must sign to prove that it has a key.
     challenge: Option<Challenge>,
+    /// Whether the client can put together an answer that comes in several frames.
+    accepts_parts: bool,
 }
 
 /// Answers the requests of one connection until it ends. When the node stops, the requests in
@@ -190,6 +193,7 @@ impl<'a> Conversation<'a> {
             is_signed_in: !server.has_credentials(),
             signed_in_with: None,
             challenge: None,
+            accepts_parts: false,
         }
     }
 
@@ -252,6 +256,9 @@ impl<'a> Conversation<'a> {
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
         {
             self.last += 1;
+            // The client does not ask twice, so this counts even while the node refuses requests.
+            self.accepts_parts |=
+                codec::variant(&content) == Some(NativeRequest::ACCEPT_PARTS_VARIANT);
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
             let decoded = self.decode(content).await;
             let request = decoded.as_ref().ok();
@@ -356,6 +363,9 @@ impl<'a> Conversation<'a> {
                 let leads = self.server.service.homes[0].status().role == Role::Leader;
                 return self.answer(open, &NativeAnswer::<PackedItem>::Leads(leads));
             }
+            NativeRequest::AcceptParts => {
+                return self.answer(open, &NativeAnswer::<PackedItem>::Item(None));
+            }
             NativeRequest::Challenge => {
                 let challenge = *self.challenge.insert(Random::secret());
                 return self.answer(open, &NativeAnswer::<PackedItem>::Challenge(challenge));
@@ -417,11 +427,14 @@ impl<'a> Conversation<'a> {
     fn json(&mut self, open: Open<'a>, operation: String, body: Vec<u8>, caller: Caller) {
         self.open.insert(self.last, open);
         let (server, ends) = (Rc::clone(self.server), self.client.ends);
+        let accepts_parts = self.accepts_parts;
         self.spawn(self.last, async move {
             let context = Context { ends, caller: &caller, host: None, invocation: None };
+            let mut is_read = false;
             let answering = async {
                 let (call, named) =
                     server.shared.parse(Target::Native(operation), body.into()).await?;
+                is_read = call.is_read();
                 Box::pin(server.check_local(Address::of(
                     &call,
                     named,
@@ -432,7 +445,9 @@ impl<'a> Conversation<'a> {
                 let begun = server.begin(call, &caller, Instant::now());
                 server.finish(begun, context).await?.content.into_json().await
             };
-            answering.await.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)
+            let answer =
+                answering.await.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json);
+            if accepts_parts { answer } else { long::in_one_frame(answer, is_read) }
         });
     }
 
@@ -443,7 +458,9 @@ impl<'a> Conversation<'a> {
             let answer = server.pacer.pace(answering).await;
             let length = match &answer {
                 NativeAnswer::Item(item) => item.as_ref().map_or(0, PackedItem::size),
-                NativeAnswer::Json(body) | NativeAnswer::Failed { body, .. } => body.len(),
+                NativeAnswer::Json(body)
+                | NativeAnswer::Failed { body, .. }
+                | NativeAnswer::Part(body) => body.len(),
                 NativeAnswer::Leads(_) | NativeAnswer::Challenge(_) | NativeAnswer::SignedIn => 0,
             };
             (number, answer, (length > BODY_UNIT_LENGTH).then(|| client.activity.hold(length)))
@@ -489,11 +506,14 @@ impl<'a> Conversation<'a> {
             | NativeAnswer::Json(_)
             | NativeAnswer::Leads(_)
             | NativeAnswer::Challenge(_)
-            | NativeAnswer::SignedIn => StatusCode::OK,
+            | NativeAnswer::SignedIn
+            | NativeAnswer::Part(_) => StatusCode::OK,
         };
         let (requests, took) = (&self.server.metrics.requests, open.begun.elapsed());
         requests.count(open.operation, status, took);
         requests.count_tables(open.table.as_slice(), status, took);
+        let rest = self.write_parts(open.id, answer);
+        let answer = rest.as_ref().unwrap_or(answer);
         match open.session.map(|it| self.server.session_token(&it)) {
             Some(token) => self.write(open.id, &InSession::new(token, answer)),
             None => self.write(open.id, answer),

@@ -241,6 +241,68 @@ fn a_challenge_is_good_for_one_attempt() {
     });
 }
 
+#[test]
+fn a_long_answer_comes_in_parts_or_is_refused() {
+    with_node(|address| async move {
+        let node = prepared(address).await.with_session(ringleader_client::Session::default());
+        // A node that has just started refuses sessions.
+        while matches!(node.get(get("a")).await, Outcome::Refused(it) if it.message.contains("does not know yet"))
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        // JSON takes six bytes for each of these characters.
+        let (ids, text) = (["a", "b", "c"], "\u{1}".repeat(380_000));
+        for id in ids {
+            node.put(Put::new(table(), item(id, &text))).await.into_result().unwrap();
+        }
+        let keys = ids.map(|id| json!({"id": {"S": id}}));
+        let read = json!({"RequestItems": {"songs": {"Keys": keys}}});
+        let found = node.call("BatchGetItem", &read).await.into_result().unwrap();
+        let found = found["Responses"]["songs"].as_array().unwrap();
+        assert!(found.len() == 3 && found.iter().all(|it| it["text"]["S"] == text));
+
+        let checks = keys.map(|key| {
+            json!({"ConditionCheck": {
+                "TableName": "songs", "Key": key, "ConditionExpression": "attribute_not_exists(id)",
+                "ReturnValuesOnConditionCheckFailure": "ALL_OLD",
+            }})
+        });
+        let write = json!({"TransactItems": checks});
+        let Outcome::Refused(reason) = node.call("TransactWriteItems", &write).await else {
+            panic!("the transaction is not canceled");
+        };
+        assert_eq!(reason.cancellations.len(), 3, "{reason}");
+        for it in reason.cancellations {
+            assert!(it.code == "ConditionalCheckFailed" && it.item.unwrap()["text"]["S"] == text);
+        }
+
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        for (operation, body) in [("BatchGetItem", read), ("TransactWriteItems", write)] {
+            let (operation, body) = (operation.to_owned(), body.to_string().into_bytes());
+            let answer = ask(&mut stream, &NativeRequest::Json { operation, body }).await;
+            assert!(matches!(answer, NativeAnswer::Failed { status: 400, .. }), "{answer:?}");
+        }
+    });
+}
+
+#[test]
+fn a_stream_is_read_natively() {
+    with_node(|address| async move {
+        let node = prepared(address).await;
+        let call = async |name, body| node.call(name, &body).await.into_result().unwrap();
+        let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+        call("UpdateTable", json!({"TableName": "songs", "StreamSpecification": stream})).await;
+        node.put(Put::new(table(), item("a", "la"))).await.into_result().unwrap();
+        let arn = call("ListStreams", json!({})).await["Streams"][0]["StreamArn"].take();
+        let described = call("DescribeStream", json!({"StreamArn": arn})).await;
+        let shard = &described["StreamDescription"]["Shards"][0]["ShardId"];
+        let start =
+            json!({"StreamArn": arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON"});
+        let page = call("GetRecords", call("GetShardIterator", start).await).await;
+        assert_eq!(page["Records"][0]["dynamodb"]["Keys"]["id"]["S"], "a");
+    });
+}
+
 /// Sends a request directly on a socket, without the native client, and returns the response.
 async fn ask(stream: &mut TcpStream, request: &NativeRequest) -> NativeAnswer {
     let (mut sent, mut arrived) = (Vec::new(), BytesMut::new());
