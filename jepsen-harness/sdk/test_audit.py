@@ -116,7 +116,7 @@ def test_text_stays_text(root, log):
 
 
 def test_a_full_log_drops_and_counts_the_oldest_records(secured, tmp_path):
-    with secured.router("--audit-dir", tmp_path, "--audit-bytes", BOUND) as router:
+    with secured.router("--audit-dir", tmp_path, "--audit-bytes", BOUND, "--audit-when-full", "drop") as router:
         answers = [router.db.describe_limits() for _ in range(150)]
         record_of(tmp_path, answers[-1])
         kept = [it["requestID"] for it in records(tmp_path)]

@@ -82,15 +82,20 @@ impl AuditLog {
         let Some(directory) = log.directory.clone() else {
             let lacking =
                 || Failure::Configuration("audit_when_full: \"refuse\" needs audit_dir".to_owned());
-            return if log.refuses() { Err(lacking()) } else { Ok(log) };
+            return if log.keeps_all() { Err(lacking()) } else { Ok(log) };
         };
         // With the default settings, open the files later, so that a node can start even on a full
         // disk.
-        let opened =
-            (config.audit_dir.is_some() || log.refuses()).then(|| log.open(&directory)).transpose();
+        let opened = (config.audit_dir.is_some() || log.keeps_all())
+            .then(|| log.open(&directory))
+            .transpose();
         let files = opened.map_err(|it| {
             Failure::Configuration(format!("audit_dir {}: {it}", directory.display()))
         })?;
+        if log.refuses() {
+            // Measure the files now, because the first request may already have to be refused.
+            log.arrived.notify_one();
+        }
         spawn(Rc::clone(&log).run(directory, files));
         Ok(log)
     }
@@ -109,7 +114,13 @@ impl AuditLog {
         move || Files::open(system::files().open_disk(&directory)?, bytes_max, when_full)
     }
 
-    pub(crate) fn refuses(&self) -> bool {
+    /// Returns whether a full log refuses at least the requests that change something or read data.
+    fn refuses(&self) -> bool {
+        self.when_full != WhenFull::Drop
+    }
+
+    /// Returns whether the log keeps even the records of descriptions and lists.
+    pub(crate) fn keeps_all(&self) -> bool {
         self.when_full == WhenFull::Refuse
     }
 
@@ -126,13 +137,16 @@ impl AuditLog {
     /// Fails if the log must not lose records and has no room for one by `author`. Call this before
     /// an audited request has any effect.
     pub(crate) fn check_room(&self, author: &Author) -> Result<(), ApiError> {
+        let refusal = |cause| {
+            let remedy =
+                "collect and remove its older files, or change audit_bytes or audit_when_full";
+            Err(ApiError::new(ErrorKind::ServiceUnavailable, format!("{cause}; {remedy}")))
+        };
         if self.refuses() && self.shares.borrow().is_greedy(author, self.stored_bytes.get()) {
-            let message = "This user has filled its share of the audit log, and audit_when_full is \"refuse\"";
-            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+            return refusal("This user has filled its share of the audit log");
         }
         if self.refuses() && self.is_full() {
-            let message = "The audit log of this server is full or cannot be written, and audit_when_full is \"refuse\"";
-            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+            return refusal("The audit log of this server is full or cannot be written");
         }
         Ok(())
     }
@@ -161,7 +175,8 @@ impl AuditLog {
         is_kept
     }
 
-    pub(crate) fn append(&self, record: &Value, author: Author, kind: RecordKind) {
+    /// Queues a record, and returns whether the request's answer must wait for a [flush](Self::flush).
+    pub(crate) fn append(&self, record: &Value, author: Author, kind: RecordKind) -> bool {
         // Escape these characters: some readers treat them as line breaks, and terminals interpret
         // the control characters.
         let is_special = |it: char| it.is_control() || matches!(it, '\u{2028}' | '\u{2029}');
@@ -169,9 +184,12 @@ impl AuditLog {
         while let Some(special) = line.chars().find(|it| is_special(*it)) {
             line = line.replace(special, &format!("\\u{:04x}", u32::from(special)));
         }
+        let is_dispensable = self.when_full == WhenFull::Keep
+            && (kind == RecordKind::Denial || condense::is_routine(line.as_bytes()));
         match kind {
             RecordKind::Denial => self.shares.borrow_mut().count_denial(author, line.len() as u64),
             RecordKind::Urgent if self.is_full() => tracing::warn!(target: "audit", "{line}"),
+            RecordKind::Other if is_dispensable => {}
             RecordKind::Urgent | RecordKind::Other => {
                 self.shares.borrow_mut().count(author, line.len() as u64, self.stored_bytes.get());
             }
@@ -180,15 +198,18 @@ impl AuditLog {
             self.dropped.update(|it| {
                 it + u64::from(!tracing::enabled!(target: "audit", tracing::Level::INFO))
             });
-            return tracing::info!(target: "audit", "{line}");
+            tracing::info!(target: "audit", "{line}");
+            return false;
         }
-        let mut queue = self.queue.borrow_mut();
-        if queue.len() + line.len() >= QUEUE_BYTES_MAX {
-            return self.dropped.update(|it| it + 1);
+        let fits = self.queue.borrow().len() + line.len() < QUEUE_BYTES_MAX;
+        if !fits || is_dispensable && self.is_full() {
+            self.dropped.update(|it| it + 1);
+            return false;
         }
-        queue.extend(line.bytes().chain(*b"\n"));
+        self.queue.borrow_mut().extend(line.bytes().chain(*b"\n"));
         self.queued.update(|it| it + 1);
         self.arrived.notify_one();
+        self.refuses() && !is_dispensable
     }
 
     /// Waits until all records queued so far are durable, but for at most `FLUSH_MAX`.

@@ -84,9 +84,23 @@ impl<T: Clone + 'static> Cached<T> {
                 return Ok(value);
             }
             if let Err(error) = reading.await {
-                return old().ok_or(error);
+                return old().ok_or_else(|| self.explain(error));
             }
         }
+    }
+
+    /// Adds to the error of a failed read that the cached value has outlived its grace period, if
+    /// it has.
+    fn explain(&self, error: ApiError) -> ApiError {
+        let has_lapsed =
+            self.value.borrow().as_ref().is_some_and(|it| it.0.elapsed() >= self.grace);
+        if !has_lapsed || error.status() < 500 {
+            return error;
+        }
+        let cause = error.message().trim_end_matches('.');
+        super::unavailable(format!(
+            "{cause}. The keys and policies that this server last read are older than its setting access_grace"
+        ))
     }
 
     /// Starts a read, or joins the read in progress, and returns it with its start time. A read
@@ -145,5 +159,20 @@ mod tests {
             assert_eq!(after(0.0, Some(4)).await, Some(4));
         };
         LocalSet::new().run_until(steps).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn by_default_an_outage_prolongs_no_right() {
+        let grace = Duration::from_secs(ringleader_config::defaults::access_grace());
+        let is_cut_off = Cell::new(false);
+        let cached = Cached::new(grace, move || {
+            let read = (!is_cut_off.replace(true)).ok_or_else(ApiError::outcome_unknown);
+            Box::pin(std::future::ready(read))
+        });
+        cached.read_since(Instant::now(), |()| true).await.unwrap();
+        sleep(AGE_MAX).await;
+        assert_eq!(cached.peek(Instant::now()), None);
+        let refusal = cached.read_since(Instant::now(), |()| true).await.unwrap_err();
+        assert!(refusal.status() == 503 && refusal.message().contains("access_grace"), "{refusal}");
     }
 }

@@ -86,10 +86,10 @@ impl Snapshot {
 }
 
 impl Caller {
-    /// Returns whether access to the data of a resource is recorded. If the log must not lose
+    /// Returns whether access to the data of a resource is recorded. If the log keeps all
     /// records, all data access is recorded while the server's list of audited tables may be stale.
     pub(super) fn is_audited(&self, snapshot: &Snapshot, resource: &Resource<'_>) -> bool {
-        snapshot.audits(resource) || self.access.log.refuses() && self.access.directory.is_stale()
+        snapshot.audits(resource) || self.access.log.keeps_all() && self.access.directory.is_stale()
     }
 
     /// Starts or extends the audit record if the needs are audited or were denied, and passes
@@ -111,7 +111,11 @@ impl Caller {
             if !needs.iter().any(is_audited) {
                 return result;
             }
-            if !is_urgent(self.operation.get()) {
+            let is_routine = |it: &Need<'_>| {
+                Action::named(it.action).is_some_and(|it| it.is_read_only() && !it.is_data_access())
+            };
+            let needs_room = self.access.log.keeps_all() || !needs.iter().all(is_routine);
+            if needs_room && !is_urgent(self.operation.get()) {
                 self.access.log.check_room(&author(self.identity(&snapshot).as_ref()))?;
             }
         }
@@ -192,16 +196,22 @@ impl Caller {
     }
 
     /// Writes the audit record, if any, with an optional error code. Flushes the log if it must not
-    /// lose records.
+    /// lose that record.
     pub async fn finish_with(&self, error: Option<&str>) {
         let Some(record) = self.record.take() else { return };
-        self.write(*record, self.operation.get(), error, None);
-        if self.access.log.refuses() {
+        if self.write(*record, self.operation.get(), error, None) {
             Box::pin(self.access.log.flush()).await;
         }
     }
 
-    fn write(&self, record: Record, operation: &str, error: Option<&str>, claimed: Option<&str>) {
+    /// Passes a record to the log, and returns whether the answer must wait until it is durable.
+    fn write(
+        &self,
+        record: Record,
+        operation: &str,
+        error: Option<&str>,
+        claimed: Option<&str>,
+    ) -> bool {
         let (Record { identity, actions, resources, parameters, denial, is_audited }, access) =
             (record, &self.access);
         access.denials.update(|it| it + u64::from(denial.is_some()));
@@ -214,7 +224,7 @@ impl Caller {
             Author::Root | Author::User(_) => RecordKind::Other,
         };
         if kind == RecordKind::Denial && !access.log.admits_denial(&author) {
-            return;
+            return false;
         }
         let (place, first) = (&access.service.place, actions.first());
         let is_data = first.is_some_and(|it| it.is_data_access());
@@ -253,7 +263,7 @@ impl Caller {
         if let Some(denial) = denial.filter(|it| it.kind() == ErrorKind::AccessDenied) {
             event["errorMessage"] = denial.message().into();
         }
-        access.log.append(&event, author, kind);
+        access.log.append(&event, author, kind)
     }
 }
 

@@ -206,8 +206,7 @@ impl Access {
             (event["errorCode"], event["errorMessage"]) =
                 (json!("AccessDenied"), json!(denial.message()));
         }
-        self.log.append(&event, author, kind);
-        if self.log.refuses() {
+        if self.log.append(&event, author, kind) {
             Box::pin(self.log.flush()).await;
         }
         result

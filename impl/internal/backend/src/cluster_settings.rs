@@ -112,6 +112,7 @@ impl SharedSettings {
         config.index_lag_ms = self.index_lag_ms;
         (config.admission, config.admission_settings) = self.admission;
         *config = self.report.agreed.apply(config).map_err(Failure::Configuration)?;
+        config.joins_regions = self.report.has_regions;
         Ok(())
     }
 }

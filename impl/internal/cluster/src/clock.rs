@@ -134,10 +134,9 @@ pub fn expiry_ms() -> u64 {
     keeper().expiry_ms(moment())
 }
 
-/// Returns how far the time has jumped ahead if the hold-down period after that jump is still
-/// running, and otherwise 0.
-pub fn held_gap_ms() -> u64 {
-    keeper().held_gap_ms()
+/// Returns the size of the last jump of a hold-down period, and 0 outside such a period.
+pub fn last_gap_ms() -> u64 {
+    keeper().last_gap_ms()
 }
 
 /// Returns whether data that expires at `due_ms` may be deleted now.
@@ -169,10 +168,9 @@ pub fn pending_step() -> Option<String> {
 /// Describes a jump in time whose hold-down period is still running, if there is one. Nothing
 /// expires by the new time until that period ends.
 pub fn held_gap() -> Option<String> {
-    let (gap_ms, until) = keeper().clock()?.held_gap()?;
-    let (seconds, minutes) = (gap_ms / 1_000, (until - since_boot_ms()).max(0) / 60_000 + 1);
+    let seconds = keeper().clock()?.held_gap()? / 1_000;
     Some(format!(
-        "the time has jumped by {seconds:+} s, and nothing expires by the new time for another {minutes} min"
+        "the time has jumped by {seconds:+} s, and nothing expires by the new time until it is accepted"
     ))
 }
 

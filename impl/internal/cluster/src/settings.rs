@@ -60,6 +60,8 @@ pub struct Report {
     running: Option<Values>,
     /// Always true. The previous release refuses to change `copies` unless every node says so.
     follows_copies: bool,
+    /// Whether the node knows other regions.
+    pub has_regions: bool,
 }
 
 impl Report {
@@ -73,6 +75,7 @@ pub struct ClusterSettings {
     /// The configuration with which this process runs.
     config: Config,
     running: Values,
+    has_regions: Cell<bool>,
     master_keys: Vec<String>,
     /// The master key ids of the connected peers.
     peer_keys: RefCell<master_key::Held>,
@@ -94,6 +97,7 @@ impl ClusterSettings {
             agreed: agreed.clone().into(),
             stored_generation: agreed.generation.into(),
             has_heard: Cell::new(registry.node().is_client()),
+            has_regions: Cell::new(!config.regions.is_empty() || config.joins_regions),
             started: Instant::now(),
         });
         settings.learn(settings.recorded().1);
@@ -118,7 +122,13 @@ impl ClusterSettings {
             kv_timeout_ms: self.config.kv_timeout_ms,
             running: Some(self.running.clone()),
             follows_copies: true,
+            has_regions: !self.config.regions.is_empty(),
         }
+    }
+
+    /// Returns whether this process has the setting `regions`, or a peer has reported that it has.
+    pub fn has_regions(&self) -> bool {
+        self.has_regions.get()
     }
 
     /// Returns whether the cluster requires signatures and this process cannot check them.
@@ -183,6 +193,7 @@ impl ClusterSettings {
             peers.retain(|it| *it != node.id() && node.is_reachable(*it) && !asked.contains(it));
             for (peer, report) in self.ask(&peers).await {
                 asked.push(peer);
+                self.has_regions.update(|it| it || report.has_regions);
                 self.peer_keys.borrow_mut().insert(peer, report.master_keys);
                 self.learn(report.agreed);
                 if report.requires_signatures && self.agreed.borrow().generation == 0 {

@@ -9,16 +9,18 @@ const AUDIT_BYTES_MIN: u64 = 64 << 10;
 
 /// The lower limit for `access_grace`, in seconds. Even a healthy server uses the keys and policies
 /// that it has read for two seconds.
-const GRACE_MIN: u64 = 2;
+pub(crate) const GRACE_MIN: u64 = 2;
 
 /// What happens when the audit log has reached its bound, or cannot be written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum WhenFull {
-    /// Drop records, the oldest first, and count them.
+    /// Keep the records of changes and of access to data, and refuse the requests that need another.
     #[default]
+    Keep,
+    /// Drop records, the oldest first, and count them.
     Drop,
-    /// Refuse the requests that need a record.
+    /// Keep all records, and refuse the requests that need another.
     Refuse,
 }
 

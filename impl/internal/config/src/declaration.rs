@@ -51,6 +51,9 @@ macro_rules! settings {
             /// Whether the log's files are sparse, which only a database of `local -inMemory` asks for.
             #[serde(skip)]
             pub has_sparse_log: bool,
+            /// Whether the node that a router asked for the cluster's settings has the setting `regions`.
+            #[serde(skip)]
+            pub joins_regions: bool,
         }
 
         /// The settings of a node as flags, variables or a file give them. A setting that was not given is `None`.
@@ -78,6 +81,7 @@ macro_rules! settings {
                     $($name: setting_value!(given.$name $(, $default)?),)*
                     cache: None,
                     has_sparse_log: false,
+                    joins_regions: false,
                 })
             }
         }

@@ -3,7 +3,7 @@
 //! This is the only declaration of a setting in the code, and [`settings!`] explains the syntax. A new setting also
 //! needs a row in `docs/reference/configuration.md`, which a test compares with this file.
 
-use super::access::WhenFull;
+use super::access::{GRACE_MIN, WhenFull};
 use super::address::Address;
 use super::admission::{self, AdmissionMode};
 use super::declaration::{setting_type, setting_value, settings};
@@ -224,9 +224,10 @@ settings! {
         /// A file with the secret from which the users' keys are derived.
         #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
         access_secret_file: PathBuf,
+        // A healthy server takes this long to notice a revocation, so the default adds nothing to that time.
         /// How long the server goes on using keys and policies while it cannot confirm them.
         #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
-        access_grace: u64 = 300,
+        access_grace: u64 = GRACE_MIN,
         /// The directory of the audit log. By default a node uses `audit` in its data directory, and a router writes
         /// the records to standard error.
         #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
@@ -236,7 +237,7 @@ settings! {
         audit_bytes: u64 = 64 << 20,
         /// What to do when the audit log is full.
         #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
-        audit_when_full: WhenFull = WhenFull::Drop,
+        audit_when_full: WhenFull = WhenFull::Keep,
         /// A file with the secret that all nodes share. It authenticates and encrypts their links.
         #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
         peer_secret_file: PathBuf,

@@ -32,6 +32,9 @@ use ringleader_cluster::reply;
 use ringleader_cluster::service::Service;
 use ringleader_protocols::host::GroupId;
 
+/// The query with which `/readyz` ignores an evacuation.
+const NO_EVACUATION: &str = "exclude=evacuation";
+
 fn json((status, document): (StatusCode, String)) -> HttpResponse {
     plain(status, "application/json", document)
 }
@@ -41,7 +44,7 @@ impl Server {
     /// load balancer must then send clients elsewhere. Replication and rollouts continue, and their
     /// probes pass `exclude=evacuation`.
     fn is_evacuated_for(&self, query: Option<&str>) -> bool {
-        self.global.is_evacuated() && query != Some("exclude=evacuation")
+        self.global.is_evacuated() && query != Some(NO_EVACUATION)
     }
 
     async fn answer_probe(&self, probe: Probe, request: &Parts) -> HttpResponse {
@@ -60,6 +63,12 @@ impl Server {
             }
             Probe::Ready if self.is_evacuated_for(request.uri.query()) => {
                 line((StatusCode::SERVICE_UNAVAILABLE, "this region is evacuated"))
+            }
+            Probe::Ready
+                if self.global.may_be_evacuated() && request.uri.query() != Some(NO_EVACUATION) =>
+            {
+                let why = "the control plane does not answer, so this region may be evacuated";
+                line((StatusCode::SERVICE_UNAVAILABLE, why))
             }
             Probe::Ready => health::of_readiness(&self.health).await,
         }

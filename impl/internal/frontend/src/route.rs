@@ -45,7 +45,7 @@ impl Server {
         }
         let is_authorized = |request: &Request| {
             caller.session.is_none()
-                && !self.global.holds_clients()
+                && !self.global.may_be_evacuated()
                 && Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, now))
         };
         let request = match call {

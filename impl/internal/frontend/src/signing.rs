@@ -77,12 +77,12 @@ impl Server {
     }
 
     /// Delays a request until this server has learned whether its region was evacuated while the
-    /// server was away. Fails if so.
+    /// server was away. Fails if so, or if the server cannot find out.
     pub(super) async fn confirm_open(&self) -> Result<(), ApiError> {
-        if !self.global.holds_clients() {
+        if !self.global.may_be_evacuated() {
             return Ok(());
         }
-        Box::pin(self.global.await_switches()).await;
+        Box::pin(self.global.await_switches()).await?;
         self.check_open()
     }
 

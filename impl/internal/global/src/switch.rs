@@ -15,7 +15,7 @@ const EVACUATED: &str = "region/evacuated";
 pub const SWITCH_DELAY_MAX: Duration = Duration::from_millis(2_500);
 
 /// How long a server that has lost contact with the control plane makes its clients wait. After
-/// that it serves them, as it must if the control plane is down.
+/// that it refuses them, so that they can turn to another region.
 const HOLD_MAX: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,27 +48,30 @@ impl Global {
         self.service.registry.version(EVACUATED) > 0
     }
 
-    /// Returns whether clients have to wait because this server may have missed an evacuation, for
-    /// example after a start or a pause. The first call that detects this starts the wait.
-    pub fn holds_clients(&self) -> bool {
-        if self.links.regions.is_empty() {
-            return false;
-        }
-        let (after, now) = (self.service.registry.updated(), Instant::now());
-        if after.is_some_and(|it| now - it < SWITCH_DELAY_MAX) {
-            return false;
-        }
-        let begun = self.hold.get().filter(|it| it.after == after);
-        let hold = begun.unwrap_or(Hold { after, until: now + HOLD_MAX });
-        self.hold.set(Some(hold));
-        now < hold.until
+    /// Returns whether this server may have missed an evacuation, for example after a start or a
+    /// pause. It then serves no client. The other regions may have moved on, and `ringleader region
+    /// evacuate` may already have reported that they have all writes of this region.
+    pub fn may_be_evacuated(&self) -> bool {
+        self.settings.has_regions()
+            && self.service.registry.updated().is_none_or(|it| it.elapsed() >= SWITCH_DELAY_MAX)
     }
 
-    /// Waits while the server [holds its clients back](Self::holds_clients).
-    pub async fn await_switches(&self) {
-        while self.holds_clients() {
+    /// Waits while this server [may have missed an evacuation](Self::may_be_evacuated). Fails once
+    /// its clients have waited for `HOLD_MAX` since it lost contact.
+    pub async fn await_switches(&self) -> Result<(), ApiError> {
+        while self.may_be_evacuated() {
+            let (after, now) = (self.service.registry.updated(), Instant::now());
+            let begun = self.hold.get().filter(|it| it.after == after);
+            let hold = begun.unwrap_or(Hold { after, until: now + HOLD_MAX });
+            self.hold.set(Some(hold));
+            if now >= hold.until {
+                return Err(unavailable(
+                    "This server cannot reach its control plane, so its region may be evacuated; use another server or region",
+                ));
+            }
             sleep(POLL_INTERVAL).await;
         }
+        Ok(())
     }
 
     pub(super) fn check_not_cut(&self) -> Result<(), ApiError> {

@@ -57,7 +57,7 @@ const REMEDIES: &[(&str, &[&str], &str)] = &[
     ("network", &["link_broken"], "repair the network between the two, also for large packets"),
     (
         "ring",
-        &["ring_no_quorum", "ring_short_of_copies", "ring_transferring", "hints"],
+        &["ring_no_quorum", "ring_short_of_copies", "ring_transferring", "ring_absent", "hints"],
         "start the nodes that are down; if one is gone for good, add a node and run `ringleader drain --node ID` for the old one",
     ),
     (

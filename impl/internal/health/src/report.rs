@@ -217,6 +217,7 @@ impl Survey {
             ("mended", Notice, self.found(None)),
             ("disk_low", Notice, about("free space is below twice the reserve on", &low)),
             ("ring_transferring", Notice, ring.is_transferring().then(|| ring.progress())),
+            ("ring_absent", Notice, about("Dynamo mode keeps all tombstones for", &ring.absent())),
             ("hints", Notice, about("hints wait for delivery on", &hints)),
             ("nodes_not_ready", Notice, about("/readyz fails on", &unready)),
             ("draining", Notice, drains.reduce(|all, it| format!("{all}; {it}"))),

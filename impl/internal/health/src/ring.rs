@@ -40,6 +40,12 @@ impl RingHealth {
         self.nodes.iter().copied().filter(|it| !self.stores.contains_key(it)).collect()
     }
 
+    /// Returns the silent nodes that have left the ring, and may still return with their data.
+    pub(super) fn absent(&self) -> Vec<NodeId> {
+        let leaving = self.layout.leaving.iter().copied();
+        leaving.filter(|it| self.tables() > 0 && !self.nodes.contains(it)).collect()
+    }
+
     pub(super) fn is_transferring(&self) -> bool {
         self.tables() > 0 && self.layout.next.is_some()
     }

@@ -13,14 +13,9 @@ use tokio::time::Instant;
 /// another copy.
 const DRAINED_SILENCE: Duration = Duration::from_secs(10);
 
-/// The number of tombstone grace periods for which a dead node that is not drained can hold up
-/// tombstone collection. By default this amounts to a day.
-const GRACE_PERIODS: u64 = 24;
-
 /// This node's observations of the other nodes' absences since it started.
 pub(super) struct Absences {
     abandon_after: Duration,
-    forget_after: Duration,
     suspected_since: BTreeMap<NodeId, Instant>,
     /// The nodes that were seen running during their drain. For these nodes, the drain does not
     /// mean that the operator has declared them lost.
@@ -29,10 +24,8 @@ pub(super) struct Absences {
 
 impl Absences {
     pub(super) fn new(config: &Config) -> Self {
-        let forget_after = config.kv_tombstone_grace.saturating_mul(GRACE_PERIODS);
         Self {
             abandon_after: Duration::from_secs(config.kv_abandon_after),
-            forget_after: Duration::from_secs(forget_after.max(config.kv_abandon_after)),
             suspected_since: BTreeMap::new(),
             drained_alive: BTreeSet::new(),
         }
@@ -52,6 +45,9 @@ impl Absences {
 
     /// Returns the nodes to give up. `down` holds the nodes that do not report to the control
     /// plane.
+    ///
+    /// Only a drained node is given up. Any other may return with writes that no other node has, and
+    /// only an operator can know that it will not.
     pub(super) fn overdue(
         &self,
         layout: &Layout,
@@ -63,14 +59,11 @@ impl Absences {
             let silence = self.suspected_since[node].elapsed();
             let is_dead = down.get(node) == Some(&Health::Dead);
             let is_replaced = layout.ring.member(*node).is_none() && layout.leaving.contains(node);
-            if !draining.contains(node) {
-                return is_dead && is_replaced && silence >= self.forget_after;
-            }
             let is_lost = is_dead || down.contains_key(node) && !self.drained_alive.contains(node);
             let has_copies = || is_replaced || layout.has_other_copies(&suspected);
             silence >= self.abandon_after || is_lost && silence >= DRAINED_SILENCE && has_copies()
         };
-        suspected.iter().copied().filter(is_overdue).collect()
+        suspected.iter().copied().filter(|it| draining.contains(it)).filter(is_overdue).collect()
     }
 }
 

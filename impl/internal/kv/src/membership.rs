@@ -104,21 +104,6 @@ impl Membership {
         down.retain(|node, it| {
             *it == Health::Dead || *it != Health::Live && !reports.contains_key(node)
         });
-        // If a dead node's machine has come back as another node, the old node's keys are lost.
-        // Treat the old node as if an operator had drained it.
-        let records = kv.registry.nodes();
-        for old in records.iter().filter(|it| down.get(&it.id) == Some(&Health::Dead)) {
-            let mut later =
-                records.iter().filter(|it| it.id > old.id && !down.contains_key(&it.id));
-            if later.any(|it| it.info.peer_address == old.info.peer_address)
-                && waits_for(&layout, old.id)
-                && !layout.has_other_copies(&[old.id])
-                && !draining.contains(&old.id)
-            {
-                active.retain(|it| it.node != old.id);
-                draining.push(old.id);
-            }
-        }
         self.absences.note_draining(&draining, |node| reports.contains_key(node));
         for node in self.absences.overdue(&layout, &draining, &down) {
             active.retain(|it| it.node != node);

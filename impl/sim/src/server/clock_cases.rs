@@ -101,3 +101,46 @@ fn an_export_that_is_repeated_across_the_jump_is_the_same_job() {
     };
     run_with(&[], script, |setup| setup.backlog_bytes = Some(AMPLE_BACKLOG_BYTES));
 }
+
+#[test]
+fn nothing_expires_by_a_new_time_until_an_operator_accepts_it() {
+    let script = |mut case: Case| async move {
+        case.restart_a_year_ahead().await;
+        case.machines[2].stays_away.set(false);
+        sleep_ms(5_000).await;
+        case.pass(std::time::Duration::from_hours(23)).await;
+        sleep_ms(6_000).await;
+        let oldest = json!({ "ShardIteratorType": "TRIM_HORIZON" });
+        assert!(case.first_record(oldest.clone()).await.is_object());
+        case.pass(std::time::Duration::from_hours(48)).await;
+        sleep_ms(6_000).await;
+        let clock = |method| (method, "/ringleader/clock");
+        let report = case.client.http(0, clock("GET"), &[], b"").await.unwrap().body;
+        assert!(report.to_string().contains(JUMPED.0), "{report}");
+        let report = case.client.http(0, clock("POST"), &[], b"").await.unwrap().body;
+        assert_eq!(report["problems"], json!([]), "{report}");
+    };
+    run_with(&[], script, |setup| setup.split_bytes = 1 << 20);
+}
+
+#[test]
+fn a_transaction_that_is_repeated_across_a_second_jump_has_no_second_effect() {
+    let script = |mut case: Case| async move {
+        case.restart_a_year_ahead().await;
+        case.at = FOUNDERS;
+        sleep_ms(6_000).await;
+        let parts = json!([{ "Put": put_request("small", 7) }]);
+        let transaction = json!({ "ClientRequestToken": "once", "TransactItems": parts });
+        let item = json!({ "TableName": "small", "Key": { "id": { "N": "7" } } });
+        case.call("TransactWriteItems", &transaction).await;
+        case.call("DeleteItem", &item).await;
+        for machine in [0, 1, FOUNDERS].map(|it| &case.machines[it]) {
+            assert!(machine.end(Ending::PowerLoss, 100, Sequel::Restart));
+            machine.clock.borrow_mut().step_ms += 24 * HOUR_MS;
+        }
+        sleep_ms(2_000).await;
+        case.call("TransactWriteItems", &transaction).await;
+        assert_eq!(case.scan("small", None).await, (0..2).collect());
+    };
+    run_with(&[Role::Router], script, |_| {});
+}

@@ -23,9 +23,8 @@ pub(super) const FOUND: &str = "a check has found differences";
 pub(super) const EVENTS: [&str; 3] =
     ["check: copies are equal", "check: copies are compared under faults", HOLD_DOWN_ENDS];
 
-/// A time that is longer than any hold-down period, and longer than the retention of a stream
-/// record.
-const BEYOND_DOUBT: Duration = Duration::from_hours(48);
+/// A time that is longer than the retention of a stream record.
+const BEYOND_RETENTION: Duration = Duration::from_hours(48);
 
 /// Fails the run for a finding that a node has logged, unless a disaster excuses it. This includes
 /// the checks that the cluster starts by itself, so that their automatic repairs cannot hide a bug.
@@ -119,9 +118,9 @@ async fn is_doubting(world: &Rc<World>, report: &impl Fn(Pending)) -> bool {
     }
 }
 
-/// Skips two days whenever the cluster is in a hold-down period because of the days that passed
-/// while it was off. Nothing expires until that period ends.
-pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
+/// Accepts the time whenever the cluster is in a hold-down period because of the days that passed
+/// while it was off. Then skips two days, so that the data from that period expires too.
+pub(super) async fn end_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
     while world.skipped.get().0 > 0 && is_doubting(world, &report).await {
         report(("CLOCK", "the cluster doubts the time for ever".to_owned()));
         let has_cause = world.has_doubted() || world.record.count_of(HOLD_DOWN_ENDS) > 0;
@@ -129,7 +128,9 @@ pub(super) async fn outlast_doubt(world: &Rc<World>, report: impl Fn(Pending)) {
             world.record.fail("CLOCK", "the cluster doubts the time without a cause".to_owned());
         }
         world.record.count(HOLD_DOWN_ENDS);
-        world.skip(BEYOND_DOUBT);
+        let mut operator = Connections::new(world, "operator".to_owned());
+        ask(&mut operator, world.nodes()[0].number, ("POST", "/ringleader/clock")).await;
+        world.skip(BEYOND_RETENTION);
         sleep_ms(super::plan::CLOCK_SETTLING_MS).await;
     }
 }

@@ -21,7 +21,7 @@ fn run<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
 impl Case {
     /// Restarts all founders with their clocks two days ahead, which starts a hold-down period.
     /// Then corrects two of the clocks while the last founder is cut off. That founder stays cut
-    /// off until its hold-down period has ended.
+    /// off for an hour.
     async fn leave_the_last_founder_ahead(&self) {
         for machine in &self.machines {
             assert!(machine.end(Ending::PowerLoss, 100, Sequel::Restart));

@@ -5,10 +5,10 @@ use std::path::Path;
 /// The access key in the credentials file, and its secret.
 pub(super) const ROOT: (&str, &str) = ("ROOT", "secret");
 
-/// The `access_grace` of [`SETTINGS`].
+/// The time within which a changed right must take effect, even on a server that is cut off.
 pub(super) const GRACE_MS: u64 = 2_000;
 
-pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\npeer_secret_file = \"/peer.secret\"\naccess_secret_file = \"/access.secret\"\naccess_grace = 2\naudit_bytes = 65536";
+pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\npeer_secret_file = \"/peer.secret\"\naccess_secret_file = \"/access.secret\"\naudit_bytes = 524288";
 
 /// Returns the content of the credentials file or of a secret file. These files are not on the
 /// simulated disk, so no fault affects them.

@@ -356,7 +356,7 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         for client in clients {
             let _ = client.await;
         }
-        consistency::outlast_doubt(&world, |it| drop(pending.replace(it))).await;
+        consistency::end_doubt(&world, |it| drop(pending.replace(it))).await;
         if setup.has_archive() {
             workload.finish_backups(&world, &|it| drop(pending.replace(it))).await;
         }

@@ -5,6 +5,7 @@ use super::connection::Connections;
 use super::machine::{Ending, Role, Sequel};
 use super::plan::FOUNDERS;
 use super::recovery_cases::until;
+use super::settings::KV_GRACE_SECONDS;
 use super::supervisor;
 use super::world::{World, sleep_ms};
 use serde_json::{Value, json};
@@ -136,13 +137,37 @@ fn the_ring_waits_for_a_dead_node_that_has_the_only_copy() {
 }
 
 #[test]
-fn the_ring_gives_up_the_only_copy_once_its_machine_is_another_node() {
+fn the_ring_gives_up_the_only_copy_only_for_an_operator() {
     on_founders(|world| async move {
         let client = &mut fill(&world, r#"{"n":1,"r":1,"w":1}"#).await;
-        assert!(world.machines()[FOUNDERS].end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
-        await_ring(client, 0, |it| it["transferring"] == true).await;
+        // Another node takes the address, which does not prove that the old store is gone.
+        let machine = &world.machines()[FOUNDERS];
+        let old = machine.id.get().unwrap().0;
+        assert!(machine.end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
+        await_ring(client, 0, |it| it["waits_for"] == json!([old])).await;
+        sleep_ms(30_000).await;
+        assert!(!each_key(client, 0, "GET").await.contains(&404));
+        drain(client, &format!("node={old}")).await;
         await_ring(client, 0, |it| has_members(it, 4)).await;
         assert_eq!(each_key(client, 0, "PUT").await, [200; KEYS]);
+    });
+}
+
+#[test]
+fn a_node_that_is_not_drained_keeps_its_own_writes_however_long_it_is_away() {
+    on_founders(|world| async move {
+        let client = &mut fill(&world, "").await;
+        isolate(&world, 2, true);
+        let alone = ("PUT", "/kv/carts/alone?sloppy=true&w=1");
+        assert_eq!(served(client, 2, alone, "value").await.status, 200);
+        await_ring(client, 0, |it| has_members(it, 3) && it["absent"] == json!([2])).await;
+        sleep_ms(30 * KV_GRACE_SECONDS * 1_000).await;
+        let health = served(client, 0, ("GET", "/ringleader/health"), "").await.body.to_string();
+        assert!(health.contains("keeps all tombstones for node 2"), "{health}");
+        isolate(&world, 2, false);
+        await_ring(client, 2, |it| has_members(it, 4) && it["hint_bytes"] == 0).await;
+        await_ring(client, 0, |it| has_members(it, 4)).await;
+        assert_eq!(served(client, 0, ("GET", "/kv/carts/alone?r=3"), "").await.status, 200);
     });
 }
 

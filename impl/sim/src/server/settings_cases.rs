@@ -5,7 +5,7 @@ use super::connection::Connections;
 use super::files::{DATA, EXTRA_SETTINGS, FileSystem};
 use super::machine::{Ending, Role, Sequel};
 use super::plan::FOUNDERS;
-use super::recovery_cases::{assert_says, run_with};
+use super::recovery_cases::{Case, assert_says, run_with};
 use super::supervisor;
 use super::world::{World, sleep_ms};
 use ringleader_node::system::Files as _;
@@ -124,12 +124,17 @@ async fn recorded_reads(world: &Rc<World>) -> usize {
     let get = br#"{"TableName":"orders","Key":{"id":{"S":"a"},"line":{"N":"1"}}}"#;
     let mut client = Connections::new(world, "client".to_owned());
     assert_eq!(client.native(2, "GetItem", get).await.unwrap().status, 200);
-    let disk = world.machines()[2].disk.borrow().clone();
+    recorded(world, 2, "GetItem")
+}
+
+/// Returns how many records of an operation the audit log of a machine has.
+fn recorded(world: &World, machine: usize, operation: &str) -> usize {
+    let disk = world.machines()[machine].disk.borrow().clone();
     let (files, directory) =
         (FileSystem { disk, configuration: String::new() }, Path::new(DATA).join("audit"));
     let read = |name| String::from_utf8(files.read(&directory.join(name)).unwrap()).unwrap();
     let log: String = files.list(&directory).unwrap().into_iter().map(read).collect();
-    log.lines().filter(|it| it.contains("GetItem")).count()
+    log.lines().filter(|it| it.contains(operation)).count()
 }
 
 #[test]
@@ -181,4 +186,64 @@ fn a_full_audit_log_does_not_block_a_recovery() {
         },
         |_| {},
     );
+}
+
+#[test]
+fn by_default_a_full_audit_log_refuses_changes_and_keeps_their_records() {
+    on_founders(|world| {
+        write(&world, 0, EXTRA_SETTINGS, "audit_bytes = 65536\n");
+        async move {
+            sleep_ms(3_000).await;
+            let mut client = Connections::new(&world, "client".to_owned());
+            create_orders(&mut client).await;
+            let describe = br#"{"TableName":"orders"}"#;
+            let change = br#"{"TableName":"orders","DeletionProtectionEnabled":false}"#;
+            let mut changes = 0;
+            let refusal = loop {
+                for _ in 0..3 {
+                    let described = client.native(0, "DescribeTable", describe).await;
+                    assert_eq!(described.unwrap().status, 200);
+                }
+                let reply = client.native(0, "UpdateTable", change).await.unwrap();
+                if reply.status != 200 {
+                    break reply.body;
+                }
+                changes += 1;
+                assert!(changes < 200, "the log holds more than it can");
+            };
+            assert_says(&refusal, "audit_when_full");
+            assert_eq!(client.native(0, "DescribeTable", describe).await.unwrap().status, 200);
+            assert!(changes > 40, "descriptions have taken the room of all but {changes} changes");
+            assert!(world.machines()[0].end(Ending::PowerLoss, 50, Sequel::Restart));
+            sleep_ms(5_000).await;
+            assert_eq!(recorded(&world, 0, "UpdateTable"), changes);
+            let mut client = Connections::new(&world, "client".to_owned());
+            assert_eq!(client.native(0, "UpdateTable", change).await.unwrap().status, 503);
+        }
+    });
+}
+
+#[test]
+fn a_node_or_router_that_may_have_missed_an_evacuation_serves_no_client() {
+    let script = |mut case: Case| async move {
+        let regions = "regions = [\"west=http://10.9.9.99:8000\"]\nreplication_secret_file = \"/regions.secret\"\n";
+        for founder in &case.machines[..FOUNDERS] {
+            write(&case.world, founder.number, EXTRA_SETTINGS, regions);
+            assert!(founder.end(Ending::Stop, 2_000, Sequel::Restart));
+        }
+        let (get, router) = (br#"{"TableName":"small","Key":{"id":{"N":"1"}}}"#, FOUNDERS);
+        let pairs = [(0, 2), (0, router), (1, 2), (1, router)];
+        let ways = [pairs, pairs.map(|(a, b)| (b, a))].concat();
+        sleep_ms(10_000).await;
+        for (is_cut, status) in [(true, 503), (false, 200)] {
+            case.world.network.cut(&ways, is_cut);
+            sleep_ms(10_000).await;
+            for machine in [2, router, 2, router] {
+                let reply = case.client.native(machine, "GetItem", get).await.unwrap();
+                assert_eq!(reply.status, status, "{machine}: {reply:?}");
+                assert_eq!(reply.body.to_string().contains("may be evacuated"), is_cut);
+            }
+        }
+    };
+    run_with(&[Role::Router], script, |_| {});
 }

@@ -25,8 +25,8 @@ const STREAM_RETENTION_MS: u64 = 86_400_000;
 /// name of that event.
 pub(super) const JUMPED: (&str, &str) = ("the time has jumped", "log: the time has jumped");
 
-/// The event at which the simulation skips enough days to end any hold-down period.
-pub(super) const HOLD_DOWN_ENDS: &str = "operator: a wait for the end of a doubt";
+/// The event at which the operator ends a hold-down period.
+pub(super) const HOLD_DOWN_ENDS: &str = "operator: the time is accepted";
 
 /// The history of the clock faults in a run. All times are virtual.
 #[derive(Default)]

@@ -8,7 +8,7 @@ mod peers;
 mod votes;
 
 use ringleader_engine::Spec;
-use ringleader_protocols::clock::{Clock, HOLD_DOWN_MIN_MS, STEP_HOLD_MS};
+use ringleader_protocols::clock::{Clock, SMALL_JUMP_MAX_MS, STEP_HOLD_MS};
 use ringleader_protocols::history::{Ground, may_discard};
 use stateright::{Model, Property};
 
@@ -143,24 +143,25 @@ impl Model for Clocks {
                     || state.wrong_ms >= STEP_HOLD_MS
                     || state.has_started_wrong
             }),
-            Property::always("CLOCK-2", |_, state: &State| {
-                !state.expires_early()
-                    || state.wrong_ms >= (state.error / 100).max(HOLD_DOWN_MIN_MS)
-            }),
+            Property::always("CLOCK-2", |_, state: &State| !state.expires_early()),
             Property::always("CLOCK-3", |_, state: &State| {
-                state.calm_days < 2 || state.clock == Clock::new(state.shown)
+                // An outage and the correction of a step back look like gaps, which stay held.
+                let may_hold = state.shown > 0 || state.outages > 0 || state.error < 0;
+                let follows =
+                    state.clock.offset() == state.shown && state.clock.pending_step_ms().is_none();
+                state.calm_days < 2 || follows && (may_hold || state.clock.held_gap().is_none())
             }),
             Property::always("CLOCK-4", |_, state: &State| {
-                let may_date_early = state.wrong_ms >= HOLD_DOWN_MIN_MS || state.has_started_wrong;
+                let may_date_early = state.wrong_ms >= SMALL_JUMP_MAX_MS || state.has_started_wrong;
                 (state.clock.offset() >= 0 || may_date_early)
                     && (state.shown > 0 || !state.expires_early())
             }),
             // A wrong time may outlast its correction only if the cluster had accepted it.
             Property::always("CLOCK-6", |_, state: &State| {
-                state.shown != 0 || !(-HOLD_DOWN_MIN_MS..0).contains(&state.clock.offset())
+                state.shown != 0 || !(-SMALL_JUMP_MAX_MS..0).contains(&state.clock.offset())
             }),
-            Property::sometimes("a wrong time is believed in the end", |_, state: &State| {
-                state.expires_early()
+            Property::sometimes("a wrong time is held down for days", |_, state: &State| {
+                state.calm_days >= 2 && state.clock.offset() > 0
             }),
         ]
     }

@@ -5,19 +5,19 @@
 //!
 //! A *step* is a sudden change of the machines' clocks, which the cluster accepts only after it has
 //! lasted for a while. A *gap* is a large jump forward that the cluster has accepted. A gap is
-//! followed by a *hold-down period* (`hold_down` in the code), in which new writes get the new time but
-//! data still expires by the old time.
+//! followed by a *hold-down period*, in which new writes get the new time but data still expires by
+//! the old time. No wait can prove that a gap is right, so the period ends only when the machines
+//! take the gap back, or when an operator replaces the clock.
 //!
 //! * `CLOCK-1` a step of the machines' clocks affects no timestamp until it has lasted for
 //!   [`STEP_HOLD_MS`].
 //! * `CLOCK-2` after a large step, or after all machines were off for a long time, nothing expires
-//!   by the new time until the hold-down period is over. That period is a hundredth of the gap, but
-//!   at least ten minutes and at most a day.
-//! * `CLOCK-3` if the machines agree on a time for long enough, the clock follows them, both for
-//!   timestamps and for expiry.
+//!   by the new time, however long the machines show it.
+//! * `CLOCK-3` if the machines agree on a time for long enough, timestamps follow them. So does
+//!   expiry, if the machines have taken a gap back.
 //! * `CLOCK-4` after a large step back, nothing is timestamped with the new time until the step has
-//!   lasted as long as in `CLOCK-2`. Data with too early a timestamp would expire as soon as the
-//!   clocks are corrected. Expiry follows such a step at once.
+//!   lasted for a hundredth of its size, but at least ten minutes and at most a day. Data with too
+//!   early a timestamp would expire too early. Expiry follows such a step at once.
 //! * `CLOCK-5` the nodes accept a step together, even if some restart in the meantime. A node that
 //!   accepted it alone would be outvoted, and would have to start waiting again.
 //! * `CLOCK-6` a clock that resumes from its stored time after an outage follows the machines as
@@ -38,11 +38,12 @@ pub const AHEAD_MAX_MS: u64 = 60_000;
 /// The minimum time that a step must last before timestamps follow it.
 pub const STEP_HOLD_MS: i64 = 120_000;
 
-/// The shortest hold-down period after a gap. A gap that is no larger than this has no hold-down
-/// period at all.
-pub const HOLD_DOWN_MIN_MS: i64 = 600_000;
+/// The largest jump that counts as small. A larger jump forward begins a hold-down period, and a
+/// larger step back must last at least this long before timestamps follow it.
+pub const SMALL_JUMP_MAX_MS: i64 = 600_000;
 
-const HOLD_DOWN_MAX_MS: i64 = 86_400_000;
+/// The longest time that a step must last before timestamps follow it.
+const STEP_HOLD_MAX_MS: i64 = 86_400_000;
 
 /// The tolerance between the nodes' records of when a step began. Without it, slow answers would
 /// keep postponing the step.
@@ -54,21 +55,28 @@ pub fn agree(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= SKEW_MAX_MS
 }
 
-/// An alternative to the clock's current offset, together with a reading of the monotonic clock.
+/// A pending step: the offset that the machines show, and when they began to show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Other {
+struct Step {
     offset: i64,
     at: i64,
+}
+
+/// A hold-down period, which may span several gaps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct HoldDown {
+    /// The offset from before the first gap. Data expires by this offset.
+    trusted: i64,
+    /// The offset from before the last gap. The most recent request tokens have this offset.
+    previous: i64,
 }
 
 /// A node's time of day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Clock {
     offset: i64,
-    /// During a hold-down period: the offset from before the gap, and when the period ends.
-    hold_down: Option<Other>,
-    /// While a step is pending: the offset that the machines show, and when they began to show it.
-    step: Option<Other>,
+    hold_down: Option<HoldDown>,
+    step: Option<Step>,
     /// Whether the clock may lag because it resumed from a stored time after an outage of unknown
     /// length, and the machines have shown only earlier times since.
     may_lag: bool,
@@ -80,9 +88,12 @@ pub struct Clock {
 pub struct Reading {
     /// The time in milliseconds since 1970.
     pub unix_ms: i64,
-    /// During a hold-down period: what the time would be without the gap, and how much of the
-    /// period is left.
+    /// During a hold-down period: what the time would be without the gaps, and how much longer an
+    /// earlier release keeps the period. This release ignores the second number.
     pub doubt: Option<(i64, i64)>,
+    /// During a hold-down period with several gaps: what the time would be without the last one.
+    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    pub without_last_gap: Option<i64>,
     /// While a step is pending: the time that the machines show, and how long the step has lasted.
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
     pub step: Option<(i64, i64)>,
@@ -91,20 +102,19 @@ pub struct Reading {
     pub may_lag: bool,
 }
 
-/// Returns the length of the hold-down period for a gap, or `None` if the gap is too small to have
-/// one.
-fn hold_down_ms(gap: i64) -> Option<i64> {
-    (gap > HOLD_DOWN_MIN_MS).then_some((gap / 100).clamp(HOLD_DOWN_MIN_MS, HOLD_DOWN_MAX_MS))
+/// Returns whether the time jumps far ahead if the offset `from` is replaced by the offset `to`.
+fn is_gap(from: i64, to: i64) -> bool {
+    to.saturating_sub(from) > SMALL_JUMP_MAX_MS
 }
 
 /// Returns how long a step of this size must last before timestamps follow it.
 #[must_use]
 pub fn hold_ms(step_ms: i64) -> i64 {
-    hold_down_ms(step_ms.saturating_neg()).unwrap_or(STEP_HOLD_MS)
-}
-
-fn hold_down_of(trusted: i64, offset: i64, now: i64) -> Option<Other> {
-    hold_down_ms(offset.saturating_sub(trusted)).map(|it| Other { offset: trusted, at: now + it })
+    if step_ms < -SMALL_JUMP_MAX_MS {
+        (step_ms / -100).clamp(SMALL_JUMP_MAX_MS, STEP_HOLD_MAX_MS)
+    } else {
+        STEP_HOLD_MS
+    }
 }
 
 impl Clock {
@@ -118,13 +128,13 @@ impl Clock {
     /// `at`.
     #[must_use]
     pub fn resume(reading: Reading, at: i64) -> Self {
-        let hold_down = reading.doubt.map(|(unix_ms, left)| Other {
-            offset: unix_ms.saturating_sub(at),
-            at: at + left.clamp(0, HOLD_DOWN_MAX_MS),
+        let hold_down = reading.doubt.map(|(unix_ms, _)| HoldDown {
+            trusted: unix_ms.saturating_sub(at),
+            previous: reading.without_last_gap.unwrap_or(unix_ms).saturating_sub(at),
         });
-        let step = reading.step.map(|(unix_ms, lasted)| Other {
+        let step = reading.step.map(|(unix_ms, lasted)| Step {
             offset: unix_ms.saturating_sub(at),
-            at: at - lasted.clamp(0, HOLD_DOWN_MAX_MS),
+            at: at - lasted.clamp(0, STEP_HOLD_MAX_MS),
         });
         Self {
             offset: reading.unix_ms.saturating_sub(at),
@@ -140,7 +150,7 @@ impl Clock {
     pub fn after_outage(reading: Reading, shown: i64, now: i64) -> Self {
         let mut clock = Self { step: None, may_lag: true, ..Self::resume(reading, now) };
         if shown > clock.offset {
-            clock.jump(shown, now);
+            clock.jump(shown);
         }
         clock
     }
@@ -148,11 +158,12 @@ impl Clock {
     /// Returns the clock's state when the monotonic clock shows `now`.
     #[must_use]
     pub fn read(&self, now: i64) -> Reading {
-        let hold_down = self.hold_down.map(|it| (it.offset.saturating_add(now), it.at - now));
+        let with_several_gaps = self.hold_down.filter(|it| it.previous != it.trusted);
         let step = self.step.map(|it| (it.offset.saturating_add(now), now - it.at));
         Reading {
             unix_ms: self.offset.saturating_add(now),
-            doubt: hold_down,
+            doubt: self.hold_down.map(|it| (it.trusted.saturating_add(now), STEP_HOLD_MAX_MS)),
+            without_last_gap: with_several_gaps.map(|it| it.previous.saturating_add(now)),
             step,
             may_lag: self.may_lag,
         }
@@ -168,7 +179,8 @@ impl Clock {
     /// time that may be the true one, given any hold-down period or pending step.
     #[must_use]
     pub fn expiry_ms(&self, unix_ms: u64) -> u64 {
-        let earliest = [self.hold_down, self.step].into_iter().flatten().map(|it| it.offset).min();
+        let (trusted, shown) = (self.hold_down.map(|it| it.trusted), self.step.map(|it| it.offset));
+        let earliest = [trusted, shown].into_iter().flatten().min();
         let gap = earliest.map_or(0, |it| self.offset.saturating_sub(it));
         unix_ms.saturating_sub(gap.try_into().unwrap_or(0))
     }
@@ -179,18 +191,23 @@ impl Clock {
         self.step.map(|it| it.offset.saturating_sub(self.offset))
     }
 
-    /// During a hold-down period, returns the size of the gap and the monotonic time at which the
-    /// period ends.
+    /// During a hold-down period, returns the total size of its gaps.
     #[must_use]
-    pub fn held_gap(&self) -> Option<(i64, i64)> {
-        self.hold_down.map(|it| (self.offset.saturating_sub(it.offset), it.at))
+    pub fn held_gap(&self) -> Option<i64> {
+        self.hold_down.map(|it| self.offset.saturating_sub(it.trusted))
+    }
+
+    /// During a hold-down period, returns the size of its last gap.
+    #[must_use]
+    pub fn last_gap(&self) -> Option<i64> {
+        self.hold_down.map(|it| self.offset.saturating_sub(it.previous))
     }
 
     /// Updates the clock with the offset that most machines show now.
     pub fn observe(&mut self, shown: i64, now: i64) {
         let takes_gap_back = self.hold_down.is_some_and(|it| {
-            let overshoots = it.offset.saturating_sub(shown) > HOLD_DOWN_MIN_MS;
-            !overshoots && shown.abs_diff(it.offset) < self.offset.abs_diff(it.offset) / 2
+            let overshoots = is_gap(shown, it.trusted);
+            !overshoots && shown.abs_diff(it.trusted) < self.offset.abs_diff(it.trusted) / 2
         });
         let ends_outage = self.may_lag && shown > self.offset;
         let since = self.shown_since(shown, now);
@@ -200,11 +217,10 @@ impl Clock {
             || ends_outage
             || now - since >= hold_ms(shown.saturating_sub(self.offset))
         {
-            self.jump(shown, now);
+            self.jump(shown);
         } else {
-            self.step = Some(Other { offset: shown, at: since });
+            self.step = Some(Step { offset: shown, at: since });
         }
-        self.hold_down.take_if(|it| now >= it.at && self.step.is_none());
     }
 
     /// Aligns this clock with the clocks of its peers. Call this before [`Self::observe`].
@@ -221,26 +237,9 @@ impl Clock {
         if !agree(best.offset, self.offset) {
             *self = best;
         }
-        // Adopt a peer's hold-down period only if enough of it is left. Otherwise a period that has
-        // just ended here would be restarted.
-        let lasts = |it: &Other| it.at - now > 2 * SKEW_MAX_MS.cast_signed();
-        let agreeing = peers.iter().filter(|it| agree(it.offset, self.offset));
-        self.hold_down =
-            self.hold_down.or(agreeing.clone().filter_map(|it| it.hold_down).find(lasts));
-        // A hold-down period may end only if a majority agrees on the time, because the peers may
-        // have reverted the gap while this node was away.
-        let has_majority = 2 * (agreeing.count() + 1) > peers.len() + 1;
-        if !has_majority {
-            self.prolong_hold_down(now);
-        }
+        let mut agreeing = peers.iter().filter(|it| agree(it.offset, self.offset));
+        self.hold_down = self.hold_down.or(agreeing.find_map(|it| it.hold_down));
         self.share_step(peers, shown, now);
-    }
-
-    /// Extends the hold-down period, if necessary, so that it does not end at `now`.
-    fn prolong_hold_down(&mut self, now: i64) {
-        if let Some(hold_down) = &mut self.hold_down {
-            hold_down.at = hold_down.at.max(now + 1);
-        }
     }
 
     /// Sets the start of a pending step to the moment since which a majority of the nodes has seen
@@ -253,7 +252,7 @@ impl Clock {
         if !agree(self.offset, shown)
             && at.abs_diff(self.shown_since(shown, now)) > STEP_SPREAD_MAX_MS
         {
-            self.step = Some(Other { offset: shown, at });
+            self.step = Some(Step { offset: shown, at });
         }
     }
 
@@ -261,17 +260,16 @@ impl Clock {
     /// clock that already uses that offset counts as having seen it for the longest possible wait.
     fn shown_since(&self, shown: i64, now: i64) -> i64 {
         if agree(self.offset, shown) {
-            return now - HOLD_DOWN_MAX_MS;
+            return now - STEP_HOLD_MAX_MS;
         }
         self.step.filter(|it| agree(it.offset, shown)).map_or(now, |it| it.at)
     }
 
-    fn jump(&mut self, shown: i64, now: i64) {
-        let trusted = self.hold_down.map_or(self.offset, |it| it.offset);
-        *self = Self { hold_down: hold_down_of(trusted, shown, now), ..Self::new(shown) };
-        debug_assert!(
-            self.hold_down.is_none_or(|it| it.offset < self.offset && now < it.at),
-            "CLOCK-2: a hold-down period does not hold back expiry"
-        );
+    fn jump(&mut self, shown: i64) {
+        let HoldDown { trusted, previous } =
+            self.hold_down.unwrap_or(HoldDown { trusted: self.offset, previous: self.offset });
+        let previous = [self.offset, previous].into_iter().find(|&it| is_gap(it, shown));
+        let hold_down = HoldDown { trusted, previous: previous.unwrap_or(trusted) };
+        *self = Self { hold_down: is_gap(trusted, shown).then_some(hold_down), ..Self::new(shown) };
     }
 }

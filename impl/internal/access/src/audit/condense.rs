@@ -11,6 +11,7 @@ const QUIET_ONE_IN: usize = 16;
 #[serde(default, rename_all = "camelCase")]
 struct Line {
     user_identity: Identity,
+    event_name: String,
     management_event: bool,
     read_only: bool,
     error_code: Option<String>,
@@ -19,7 +20,33 @@ struct Line {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Identity {
+    #[serde(rename = "type")]
+    kind: String,
     arn: String,
+}
+
+impl Line {
+    /// Returns whether the request has neither changed anything nor read any data, because it was
+    /// denied or only asked for a description or a list.
+    fn is_routine(&self) -> bool {
+        // A batch of statements runs those that are not denied.
+        let may_have_run = self.event_name == "BatchExecuteStatement";
+        let is_denied = self.error_code.as_deref() == Some("AccessDenied") && !may_have_run;
+        let is_of_stranger = self.user_identity.kind == "Unknown";
+        self.management_event && self.read_only || is_denied || is_of_stranger
+    }
+}
+
+/// Returns whether a line is the record of a request that has neither changed anything nor read any
+/// data.
+pub(super) fn is_routine(line: &[u8]) -> bool {
+    serde_json::from_slice(line).is_ok_and(|it: Line| it.is_routine())
+}
+
+/// Returns the lines of a file that are not [routine](is_routine).
+pub(super) fn without_routine(file: &[u8]) -> Vec<u8> {
+    let lines = file.split_inclusive(|it| *it == b'\n');
+    lines.filter(|it| !is_routine(it)).collect::<Vec<_>>().concat()
 }
 
 /// Returns a selection of a file's lines that is smaller than `bytes_max`. It keeps the records of

@@ -1,7 +1,7 @@
 //! The log's files, named `audit-NUMBER.jsonl`. Only the file with the highest number is written.
 //! Other programs may remove any of the files.
 
-use super::condense::condense;
+use super::condense::{condense, without_routine};
 use ringleader_config::access::WhenFull;
 use ringleader_storage::disk::{Disk, DiskFile};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 const CONDENSED: &str = "condensed.tmp";
 
 /// The JSON file that lists the users who have used up their share of the log. It is written only
-/// if a full log refuses requests.
+/// if a full log may refuse requests.
 const HEAVY_USERS: &str = "heavy-users.json";
 
 /// The maximum number of condensed files. It is limited because every write lists all files.
@@ -28,6 +28,8 @@ pub(super) struct Files {
     lengths: BTreeMap<u64, u64>,
     /// The number of the file that is being written.
     current: u64,
+    /// The files below this number are known to have no routine records.
+    sifted: u64,
     /// The content of [`HEAVY_USERS`].
     pub(super) heavy_users: Vec<String>,
 }
@@ -53,8 +55,9 @@ impl Files {
         // share.
         let stored = disk.open(HEAVY_USERS).and_then(|it| read(&*it)).unwrap_or_default();
         let heavy_users = serde_json::from_slice(&stored).unwrap_or_default();
+        let lengths = BTreeMap::new();
         let mut files =
-            Self { disk, bytes_max, when_full, lengths: BTreeMap::new(), current: 1, heavy_users };
+            Self { disk, bytes_max, when_full, lengths, current: 1, sifted: 0, heavy_users };
         files.list()?;
         if let Some(mut last) = files.lengths.last_entry() {
             let file = files.disk.open(&name(*last.key()))?;
@@ -97,7 +100,7 @@ impl Files {
 
     /// Stores the list of users who have used up their share, if the list has changed.
     pub(super) fn keep_heavy_users(&mut self, users: Vec<String>) -> io::Result<()> {
-        if self.when_full != WhenFull::Refuse || users == self.heavy_users {
+        if self.when_full == WhenFull::Drop || users == self.heavy_users {
             return Ok(());
         }
         let _ = self.disk.remove(HEAVY_USERS);
@@ -113,7 +116,7 @@ impl Files {
     /// or new.
     pub(super) fn append(&mut self, mut lines: &[u8]) -> io::Result<u64> {
         self.list()?;
-        let (file_max, mut dropped) = ((self.bytes_max / 8).min(FILE_BYTES_MAX), 0);
+        let (file_max, mut dropped) = ((self.bytes_max / 8).min(FILE_BYTES_MAX), self.sift()?);
         while !lines.is_empty() {
             if self.lengths.get(&self.current).is_some_and(|it| *it >= file_max) {
                 self.current += 1;
@@ -127,12 +130,32 @@ impl Files {
             }
             let part;
             (part, lines) = lines.split_at(length);
-            dropped += self.make_room(length as u64, file_max / 2)?;
-            if self.bytes() + length as u64 > self.bytes_max {
+            dropped += self.sift()? + self.make_room(length as u64, file_max / 2)?;
+            // Under `Keep`, these requests were admitted while there was room, and they have run.
+            if self.bytes() + length as u64 > self.bytes_max && self.when_full != WhenFull::Keep {
                 dropped += part.lines().count() as u64;
             } else {
                 self.write(start, part)?;
             }
+        }
+        Ok(dropped)
+    }
+
+    /// Under [`WhenFull::Keep`], removes the routine records from the oldest files while the log is
+    /// more than half full. Returns the number of dropped records.
+    fn sift(&mut self) -> io::Result<u64> {
+        let mut dropped = 0;
+        while self.when_full == WhenFull::Keep
+            && self.bytes() > self.bytes_max / 2
+            && let Some((&number, &length)) = self.lengths.range(self.sifted..).next()
+            && number < self.current
+        {
+            let lines = read(&*self.disk.open(&name(number))?)?;
+            let kept = without_routine(&lines);
+            if kept.len() < lines.len() && lines.len() as u64 == length {
+                dropped += self.replace(number, &lines, &kept)?;
+            }
+            self.sifted = number + 1;
         }
         Ok(dropped)
     }
@@ -145,26 +168,32 @@ impl Files {
             && self.bytes() + bytes > self.bytes_max
             && let Some(number) = self.next_to_shrink(small_bytes)
         {
-            let (name, length) = (name(number), self.lengths.remove(&number));
-            let lines = read(&*self.disk.open(&name)?)?;
-            let kept = if length >= Some(small_bytes) {
+            let lines = read(&*self.disk.open(&name(number))?)?;
+            let kept = if self.lengths[&number] >= small_bytes {
                 condense(&lines, small_bytes)
             } else {
                 Vec::new()
             };
-            dropped += (lines.lines().count() - kept.lines().count()) as u64;
-            if kept.is_empty() {
-                self.disk.remove(&name)?;
-                continue;
-            }
+            dropped += self.replace(number, &lines, &kept)?;
+        }
+        Ok(dropped)
+    }
+
+    /// Replaces the `lines` of a file by those that are `kept`, and returns the number of dropped
+    /// records.
+    fn replace(&mut self, number: u64, lines: &[u8], kept: &[u8]) -> io::Result<u64> {
+        if kept.is_empty() {
+            self.disk.remove(&name(number))?;
+            self.lengths.remove(&number);
+        } else {
             // A crash may have left the temporary file behind.
             let _ = self.disk.remove(CONDENSED);
             let file = self.disk.create(CONDENSED)?;
-            file.write_at(0, &kept).and_then(|()| file.sync())?;
-            self.disk.rename(CONDENSED, &name)?;
+            file.write_at(0, kept).and_then(|()| file.sync())?;
+            self.disk.rename(CONDENSED, &name(number))?;
             self.lengths.insert(number, kept.len() as u64);
         }
-        Ok(dropped)
+        Ok((lines.lines().count() - kept.lines().count()) as u64)
     }
 
     /// Returns the oldest file that is not condensed yet. Returns the oldest condensed file instead
@@ -217,6 +246,31 @@ mod tests {
                 .sum();
             assert_eq!((stored(&*disk), dropped), (all[first..first + 80].to_vec(), 120));
         }
+    }
+
+    #[test]
+    fn by_default_only_routine_records_make_room() {
+        let routine = [
+            r#"{"managementEvent":true,"readOnly":true}"#,
+            r#"{"errorCode":"AccessDenied"}"#,
+            r#"{"userIdentity":{"type":"Unknown"}}"#,
+        ];
+        let others = [
+            r#"{"managementEvent":true,"errorCode":"OutcomeUnknown"}"#,
+            r#"{"readOnly":true}"#,
+            r#"{"eventName":"BatchExecuteStatement","errorCode":"AccessDenied"}"#,
+        ];
+        let disk = Arc::new(SimulatedDisk::new());
+        let when_full = ringleader_config::defaults::audit_when_full();
+        let mut files = Files::open(disk.clone(), 16_000, when_full).unwrap();
+        for _ in 0..50 {
+            let lines = [&others[..], &routine.repeat(10)].concat().join("\n") + "\n";
+            files.append(lines.as_bytes()).unwrap();
+            assert!(files.bytes() < 12_000);
+        }
+        let mut kept = stored(&*disk);
+        kept.retain(|it| !routine.contains(&&**it));
+        assert_eq!(kept, others.repeat(50));
     }
 
     #[test]

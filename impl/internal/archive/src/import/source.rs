@@ -13,6 +13,9 @@ const SUMMARY: &str = "manifest-summary.json";
 const FILES: &str = "manifest-files.json";
 const STARTED: &str = "_started";
 
+/// The end of the name of each data file of an export.
+const DATA_SUFFIX: &str = ".json.gz";
+
 /// The folder in which AWS puts a folder for each export.
 const EXPORTS: &str = "AWSDynamoDB/";
 
@@ -180,12 +183,14 @@ async fn fetch(
         Ok(content) => Ok(Some((name, content))),
         Err(Error::Missing(_)) => Ok(None),
         Err(error @ Error::Refused(_)) if size.is_none() => {
-            if name.ends_with(SUMMARY) && is_export(split(&name).0) {
+            // S3 also denies a name that does not exist, unless the server may list it. So ignore
+            // the denial if no name suggests an export. An export may have been moved to any folder.
+            let has_data_file = objects.iter().any(|it| it.0.ends_with(DATA_SUFFIX));
+            if is_export(split(&name).0) || has_data_file {
                 return Err(Refusal::Export(format!(
-                    "{error}; without that manifest, the export may be incomplete; allow the server to read it, or copy the data files to a folder of their own"
+                    "{error}; the files may belong to an export, which may be incomplete; allow the server to look for its manifests, or copy the files to a folder that is not called data"
                 )));
             }
-            tracing::warn!(%error, "an import cannot look for a manifest of an export");
             Ok(None)
         }
         Err(error) => Err(error.into()),
@@ -213,10 +218,10 @@ async fn read_manifests(
     objects: &[(String, u64)],
 ) -> Result<Option<Vec<Listed>>, Refusal> {
     let find = |file| fetch(bucket, format!("{folder}{file}"), objects);
-    let (summary, files) = match [find(SUMMARY).await?, find(FILES).await?, find(STARTED).await?] {
-        [None, None, None] => return Ok(None),
-        [Some(summary), Some(files), _] => (summary, files),
-        [summary, ..] => {
+    let (summary, files) = match [find(SUMMARY).await?, find(FILES).await?] {
+        [Some(summary), Some(files)] => (summary, files),
+        [None, None] if find(STARTED).await?.is_none() => return Ok(None),
+        [summary, _] => {
             let absent = summary.map_or(SUMMARY, |_| FILES);
             return Err(Refusal::Export(format!(
                 "{folder}{absent} is missing, so the export is unfinished or was copied in part; wait for its end, or copy all of it"

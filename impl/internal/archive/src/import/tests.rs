@@ -351,8 +351,13 @@ impl Bucket for Confined {
 #[tokio::test]
 async fn an_export_whose_manifests_are_denied_is_refused() {
     let bucket: Objects = std::rc::Rc::new(Confined);
-    for (prefix, is_export) in [("AWSDynamoDB/0123-ab/data/", true), ("own/data/", false)] {
-        let objects = vec![(format!("{prefix}a.json"), 1)];
+    for (prefix, file, is_export) in [
+        ("AWSDynamoDB/0123-ab/data/", "a.json", true),
+        ("moved/data/", "a.json.gz", true),
+        ("own/data/", "a.json", false),
+        ("own/items/", "a.json.gz", false),
+    ] {
+        let objects = vec![(format!("{prefix}{file}"), 1)];
         let found = source::files(&bucket, (prefix, objects), &Format::Json).await;
         assert_eq!(matches!(found, Err(Refusal::Export(_))), is_export, "{prefix}");
         assert_eq!(found.is_ok(), !is_export, "{prefix}");

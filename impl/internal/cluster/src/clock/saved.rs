@@ -96,4 +96,17 @@ mod tests {
             assert_eq!(serde_json::to_string(&again).unwrap(), text);
         }
     }
+
+    #[test]
+    fn the_file_keeps_its_format_with_one_gap_and_with_several() {
+        let start = r#"{"boot":"a","since_boot_ms":0,"reading":{"unix_ms":9000000,"doubt":[1000000,86400000]"#;
+        for (end, last_ms) in [("}}", 8_000_000), (r#","without_last_gap":7000000}}"#, 2_000_000)] {
+            let text = format!("{start}{end}");
+            let saved: Saved = serde_json::from_str(&text).unwrap();
+            let clock = Clock::resume(saved.reading, 0);
+            assert_eq!((clock.held_gap(), clock.last_gap()), (Some(8_000_000), Some(last_ms)));
+            let again = Saved { reading: clock.read(0), ..saved };
+            assert_eq!(serde_json::to_string(&again).unwrap(), text);
+        }
+    }
 }

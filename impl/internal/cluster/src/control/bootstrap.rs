@@ -5,7 +5,7 @@
 
 use super::messages::{decode, encode};
 use super::{Node, Registry};
-use crate::clock::unix_ms;
+use crate::clock::{is_checked, unix_ms};
 use crate::peer_service::PeerService;
 use bytes::Bytes;
 use ringleader_core::quorum::{Quorum, ReplicaSet};
@@ -77,6 +77,8 @@ async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     if !Quorum::both_are_met(known, expected.voters) {
         return None;
     }
+    // The entry carries the time.
+    is_checked().then_some(())?;
     let initial_config = InitialConfig::new(
         GroupId::CONTROL,
         child_peer_list(&members, expected.log_replicas),

@@ -56,7 +56,9 @@ struct Shared {
     recorded: RefCell<Recorded>,
     /// Whether any control leader has answered this process.
     has_heard: Cell<bool>,
-    /// When a control leader last brought the cache up to date.
+    /// When the request was sent that a control leader has answered last.
+    asked: Cell<Option<Instant>>,
+    /// The latest time at which the cache is known to have been up to date.
     updated: Cell<Option<Instant>>,
     /// The node that most recently answered as the control leader.
     leader: Cell<Option<NodeId>>,
@@ -82,6 +84,7 @@ impl Registry {
             revision: watch::Sender::new(overview.revision),
             recorded: RefCell::new(recorded_in(&overview)),
             has_heard: Cell::new(false),
+            asked: Cell::new(None),
             updated: Cell::new(None),
             overview: RefCell::new(overview),
             leader: Cell::new(None),
@@ -213,7 +216,8 @@ impl Registry {
     /// Merges the changes that the leader has sent into the cache, and writes the cache to the
     /// store.
     pub(super) fn learn(&self, changes: Option<Overview>) {
-        self.0.updated.set(Some(Instant::now()));
+        // Date the changes by their request, because this process may have been paused since.
+        self.0.updated.update(|it| it.max(self.0.asked.get()));
         let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
         self.connect(&changes);
         let revision = changes.revision;
@@ -287,7 +291,8 @@ impl Registry {
             if let Some(asked) = candidates.pop() {
                 let call =
                     self.0.node.call(asked, PeerService::ControlLeader.into(), request.clone());
-                let answer = timeout(deadline - Instant::now(), call).await;
+                let sent = Instant::now();
+                let answer = timeout(deadline - sent, call).await;
                 self.0.leader.set(None);
                 match answer.ok()?.map(|it| decode(&it)) {
                     Ok(Some(Response::NotLeader(hint))) if hints_left > 0 => {
@@ -299,6 +304,7 @@ impl Registry {
                     Ok(Some(response)) => {
                         self.0.leader.set(Some(asked));
                         self.0.has_heard.set(true);
+                        self.0.asked.set(Some(sent));
                         return Some(response);
                     }
                 }

@@ -1,6 +1,6 @@
 //! Encodes commands and reads, decodes their results, and converts failures to API errors.
 
-use crate::clock::{dispute, held_gap_ms, is_checked, unix_ms};
+use crate::clock::{dispute, is_checked, last_gap_ms, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_group_state::codec::{self, NoResult};
 use ringleader_item::TableName;
@@ -32,7 +32,7 @@ impl Encoder {
             era,
             now_unix_ms: unix_ms(),
             is_checked: is_checked(),
-            held_gap_ms: held_gap_ms(),
+            held_gap_ms: last_gap_ms(),
             index_lag_ms: index_lag.as_millis().try_into().unwrap_or(u32::MAX),
             session: None,
         }

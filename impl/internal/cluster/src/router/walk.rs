@@ -4,11 +4,11 @@
 //! change. A walk therefore covers every token exactly once, even if partitions split during the
 //! walk.
 
-use super::encoding::{not_understood, refused};
+use super::encoding::{not_understood, refused, unchecked_clock};
 use super::link::Link;
 use super::read::{Consistency, Unread};
 use super::{Retries, Router};
-use crate::clock::unix_ms;
+use crate::clock::{is_checked, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_group_state::recovery;
 use ringleader_item::{IndexName, Refusal, Rejection, TableId, TableName};
@@ -253,6 +253,7 @@ impl Router {
         (name, id): (&TableName, TableId),
         version: u64,
     ) -> Result<(), ApiError> {
+        is_checked().ok_or_else(unchecked_clock)?;
         let entry = recovery::entry(&Restore::RaiseSchema(id, version), unix_ms());
         let entry = entry.expect("an id and a number fit in an entry");
         match self.link(self.home(name)).write(entry).await {

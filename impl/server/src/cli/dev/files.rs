@@ -4,6 +4,7 @@ use super::regions::Site;
 use super::{Arguments, NODES, in_data, secret};
 use clap::{Args as _, FromArgMatches as _};
 use ringleader_cluster::store;
+use ringleader_config::access::WhenFull;
 use ringleader_config::admission::Settings;
 use ringleader_config::agreed::{self, Agreed};
 use ringleader_config::archive::Location;
@@ -155,6 +156,8 @@ pub(super) fn configurations(
             index_lag_ms: arguments.index_lag_ms,
             ttl_delay: arguments.ttl_delay,
             machine_clock: true,
+            // Nobody collects the log of a cluster for tests, and a test suite creates tables without end.
+            audit_when_full: WhenFull::Drop,
             admission: arguments.admission,
             admission_settings: Settings::of_flags(&arguments.admission_setting)
                 .map_err(Failure::Configuration)?,

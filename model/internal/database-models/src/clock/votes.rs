@@ -8,16 +8,15 @@
 
 use ringleader_engine::Spec;
 use ringleader_protocols::clock::votes::{Moment, Role, Timekeeper, Vote, may_accept};
-use ringleader_protocols::clock::{Clock, HOLD_DOWN_MIN_MS};
+use ringleader_protocols::clock::{Clock, SMALL_JUMP_MAX_MS};
 use stateright::{Model, Property};
 
 const NODES: usize = 3;
 const START_MS: i64 = 86_400_000;
 const ERRORS_MS: [i64; 2] = [3_600_000, -3_600_000];
 
-/// The length of a wait. It exceeds both the time for which a clock step is held back and the
-/// hold-down period that follows.
-const WAIT_MS: i64 = HOLD_DOWN_MIN_MS;
+/// The length of a wait. It is long enough for the nodes to follow either error.
+const WAIT_MS: i64 = SMALL_JUMP_MAX_MS;
 
 const COMPARISONS_MAX: u8 = 3;
 const WAITS_MAX: u8 = 1;
@@ -55,7 +54,7 @@ struct State {
     is_wrong: [bool; NODES],
     /// The time at which a majority of the machines first showed the error.
     wrong_since: Option<i64>,
-    /// Whether the cluster has legitimately accepted the wrong time, so that data may expire by it.
+    /// Whether an operator has accepted the wrong time, so that data may expire by it.
     is_accepted: bool,
     /// The property that the last comparison has violated.
     broken: Option<&'static str>,
@@ -145,9 +144,7 @@ impl State {
             self.broken = Some("CLOCK-7");
         }
         if !self.is_accepted && self.expires_early(&keeper, moment) {
-            let has_lasted = self.wrong_since.is_some_and(|it| self.now - it >= HOLD_DOWN_MIN_MS);
-            self.is_accepted = has_lasted && self.is_majority_wrong();
-            self.broken = self.broken.or((!self.is_accepted).then_some("CLOCK-8"));
+            self.broken = self.broken.or(Some("CLOCK-8"));
         }
     }
 

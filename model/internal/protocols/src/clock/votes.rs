@@ -6,8 +6,8 @@
 //!
 //! * `CLOCK-7` a minority of machines with wrong clocks affects no timestamp, even on nodes that
 //!   have just started;
-//! * `CLOCK-8` a node lets data expire by a wrong time only if most machines show that time and the
-//!   hold-down period is over. A router never lets data expire that no node would expire;
+//! * `CLOCK-8` a node lets data expire by a wrong time only if most machines show that time and an
+//!   operator has accepted it. A router never lets data expire that no node would expire;
 //! * `CLOCK-9` two nodes that use different times, and whose machines disagree too, accept no write
 //!   until a third node breaks the tie;
 //! * `CLOCK-10` a node that hears from all machines has a time, and a router has no time while the
@@ -122,9 +122,9 @@ pub struct Timekeeper {
     clock: Option<Clock>,
     /// The last reading that the node stored before its machine booted.
     before_boot: Option<Reading>,
-    /// On a router: the offset that the nodes use, and the size of the gap that they are holding
-    /// down, or 0.
-    of_nodes: Option<(i64, u64)>,
+    /// On a router: the offset that the nodes use, the total size of the gaps that they are holding
+    /// down, and the size of the last gap.
+    of_nodes: Option<(i64, u64, u64)>,
     /// The offset that most machines show.
     shown: Option<i64>,
     is_unchecked: bool,
@@ -195,11 +195,12 @@ impl Timekeeper {
         self.confirmed.is_some_and(|at| now - at < UNCONFIRMED_MS_MAX)
     }
 
-    /// Returns whether the time is fully trusted: it is confirmed, with no pending step and no
-    /// hold-down period. Only then must a stored time that lies far ahead of it be wrong.
+    /// Returns whether the time is fully trusted: it is confirmed, with no pending step. Only then
+    /// must a stored time that lies far ahead of it be wrong. A hold-down period does not matter,
+    /// because the time in use is the later of its two times.
     #[must_use]
     pub fn is_settled(&self, now: i64) -> bool {
-        let is_calm = |it: Clock| it.pending_step_ms().is_none() && it.held_gap().is_none();
+        let is_calm = |it: Clock| it.pending_step_ms().is_none();
         self.role == Role::Machine
             || self.is_checked() && self.is_confirmed(now) && self.clock.is_some_and(is_calm)
     }
@@ -217,6 +218,12 @@ impl Timekeeper {
     #[must_use]
     pub fn held_gap_ms(&self) -> u64 {
         self.clock.map_or(self.of_nodes.map_or(0, |it| it.1), gap_ahead_ms)
+    }
+
+    /// Returns the size of the last jump of a hold-down period, and 0 outside such a period.
+    #[must_use]
+    pub fn last_gap_ms(&self) -> u64 {
+        self.clock.map_or(self.of_nodes.map_or(0, |it| it.2), last_gap_ms)
     }
 
     /// Returns the time that has definitely been reached. All code that deletes data because of its
@@ -274,7 +281,7 @@ impl Timekeeper {
     /// Updates the clock from the node's own machine. This replaces a comparison when that machine
     /// is the only one with a vote.
     pub fn observe_alone(&mut self, moment: Moment) {
-        self.observe(moment.own(), true, &[], moment.now);
+        self.observe(moment.own(), &[], moment.now);
     }
 
     /// Handles a comparison in which the node reached no peer. Its clock keeps running unchanged.
@@ -319,8 +326,10 @@ impl Timekeeper {
                 return self.split();
             };
             let clocks = votes.iter().filter_map(|it| it.clock);
-            let gaps = clocks.filter(|it| agree(it.offset(), offset)).map(gap_ahead_ms);
-            (self.of_nodes, self.is_split) = (Some((offset, gaps.max().unwrap_or(0))), false);
+            let agreeing = clocks.filter(|it| agree(it.offset(), offset));
+            let gaps = agreeing.map(|it| (gap_ahead_ms(it), last_gap_ms(it)));
+            let (held_ms, last_ms) = gaps.max().unwrap_or_default();
+            (self.of_nodes, self.is_split) = (Some((offset, held_ms, last_ms)), false);
             return self.check(true, now);
         }
         shown.push(moment.own());
@@ -333,9 +342,7 @@ impl Timekeeper {
         if is_tie && decided.is_some() && self.leaves_step_open(&shown, offset) {
             self.check(true, now);
         } else {
-            // Use the wide tolerance here: machines whose clocks have merely drifted apart still
-            // confirm a gap, which is over ten minutes long.
-            self.observe(offset, lower_median(shown, AHEAD_MAX_MS).is_some(), votes, now);
+            self.observe(offset, votes, now);
         }
     }
 
@@ -377,9 +384,7 @@ impl Timekeeper {
     }
 
     /// Passes the offset that the machines show, and the peers' clocks, to the node's clock.
-    /// `is_of_majority` is false if only the node's own time broke the tie in favor of that offset.
-    /// The machines have then not confirmed the offset, so a hold-down period continues.
-    fn observe(&mut self, shown: i64, is_of_majority: bool, votes: &[Vote], now: i64) {
+    fn observe(&mut self, shown: i64, votes: &[Vote], now: i64) {
         let peers: Vec<_> = votes.iter().filter_map(|it| it.clock).collect();
         let after_boot = || {
             // A node without a stored time uses the latest time that its peers have stored.
@@ -390,9 +395,6 @@ impl Timekeeper {
         };
         let mut clock = self.clock.or(peers.first().copied()).unwrap_or_else(after_boot);
         clock.align(&peers, shown, now);
-        if !is_of_majority {
-            clock.prolong_hold_down(now);
-        }
         clock.observe(shown, now);
         (self.clock, self.shown) = (Some(clock), Some(shown));
         let agreeing =
@@ -411,7 +413,11 @@ pub fn may_accept(own: i64, votes: &[Vote]) -> bool {
 }
 
 fn gap_ahead_ms(clock: Clock) -> u64 {
-    clock.held_gap().and_then(|(gap_ms, _)| gap_ms.try_into().ok()).unwrap_or(0)
+    clock.held_gap().and_then(|it| it.try_into().ok()).unwrap_or(0)
+}
+
+fn last_gap_ms(clock: Clock) -> u64 {
+    clock.last_gap().and_then(|it| it.try_into().ok()).unwrap_or(0)
 }
 
 /// Returns the median of the votes, adding `tie_breaker` as an extra vote if their number is even.

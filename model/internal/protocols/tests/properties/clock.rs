@@ -1,6 +1,6 @@
 //! Tests of the cluster's clock, for cases that its models do not reach.
 
-use ringleader_protocols::clock::{Clock, STEP_HOLD_MS};
+use ringleader_protocols::clock::{Clock, Reading, STEP_HOLD_MS};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -11,13 +11,22 @@ fn doubting() -> Clock {
 }
 
 #[test]
-fn only_a_majority_ends_a_doubt() {
-    for (peer, keeps_doubt) in [(Clock::new(0), true), (doubting(), false)] {
-        let mut clock = doubting();
-        clock.align(&[peer], 2 * DAY_MS, DAY_MS);
-        clock.observe(2 * DAY_MS, DAY_MS);
-        assert_eq!((clock.offset(), clock.held_gap().is_some()), (2 * DAY_MS, keeps_doubt));
-    }
+fn a_hold_down_period_that_an_earlier_release_began_does_not_run_out() {
+    let stored = Reading { doubt: Some((0, 60_000)), ..doubting().read(0) };
+    let mut clock = Clock::resume(stored, 0);
+    clock.align(&[clock, clock], 2 * DAY_MS, 400 * DAY_MS);
+    clock.observe(2 * DAY_MS, 400 * DAY_MS);
+    assert_eq!(clock.held_gap(), Some(2 * DAY_MS));
+}
+
+#[test]
+fn a_second_gap_is_held_with_the_first_and_is_known_by_itself() {
+    let mut clock = Clock::after_outage(doubting().read(0), 3 * DAY_MS, 0);
+    assert_eq!(Clock::resume(clock.read(7), 7), clock);
+    assert_eq!((clock.held_gap(), clock.last_gap()), (Some(3 * DAY_MS), Some(DAY_MS)));
+    // A short outage is no gap of its own.
+    clock = Clock::after_outage(clock.read(0), 3 * DAY_MS + 9_000, 0);
+    assert_eq!(clock.last_gap(), Some(DAY_MS + 9_000));
 }
 
 #[test]
