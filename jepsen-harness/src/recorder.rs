@@ -294,8 +294,12 @@ impl Histories {
         let mut all = Activity::default();
         for recorder in &self.recorders {
             let Activity { served, written, failed } = &recorder.lock().activity;
-            served.iter().for_each(|(node, time)| raise(&mut all.served, *node, *time));
-            written.iter().for_each(|(node, time)| raise(&mut all.written, *node, *time));
+            for (node, time) in served {
+                raise(&mut all.served, *node, *time);
+            }
+            for (node, time) in written {
+                raise(&mut all.written, *node, *time);
+            }
             all.failed = all.failed.max(*failed);
         }
         all

@@ -400,7 +400,9 @@ impl Clients {
             }
             let (reads, mut turn) = (lock(state).traffic.last(), 0);
             let caught_up = Instant::now() + lag;
-            workers.iter_mut().for_each(|it| it.caught_up = Some(caught_up));
+            for worker in &mut workers {
+                worker.caught_up = Some(caught_up);
+            }
             for mut read in reads {
                 let mut deadline = Instant::now() + FINAL_READ_MAX;
                 loop {

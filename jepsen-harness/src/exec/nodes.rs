@@ -302,7 +302,9 @@ fn addresses(config: &Config, namespaces: Option<&Namespaces>) -> Result<(Vec<So
             (None, Some(namespaces)) => namespaces.api(id),
             (None, None) => break,
         };
-        named.iter_mut().for_each(|(_, addresses)| addresses[id].set_ip(host.ip()));
+        for (_, addresses) in &mut named {
+            addresses[id].set_ip(host.ip());
+        }
     }
     let (_, clients) = named.remove(0);
     if node.peers_use_client_port {

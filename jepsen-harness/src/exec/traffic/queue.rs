@@ -14,7 +14,7 @@ pub(in crate::exec) struct Queues {
     random: Random,
     keys: Keys,
     last_value: i64,
-    queues: BTreeMap<String, Queue>,
+    by_key: BTreeMap<String, Queue>,
     /// Whether a value that was taken by a dequeue of unknown outcome must be delivered again.
     redelivers: bool,
 }
@@ -30,7 +30,7 @@ struct Queue {
 
 impl Queues {
     pub(in crate::exec) const fn new(random: Random, keys: Keys, redelivers: bool) -> Self {
-        Self { random, keys, last_value: 0, queues: BTreeMap::new(), redelivers }
+        Self { random, keys, last_value: 0, by_key: BTreeMap::new(), redelivers }
     }
 }
 
@@ -41,12 +41,12 @@ impl Traffic for Queues {
             return Operation::on(Function::Dequeue, &key);
         }
         self.last_value += 1;
-        self.queues.entry(key.clone()).or_default().drains_left += 10;
+        self.by_key.entry(key.clone()).or_default().drains_left += 10;
         Operation::on(Function::Enqueue, &key).with("value", self.last_value)
     }
 
     fn observe(&mut self, _: usize, asked: &Operation, end: &Completion) -> Option<String> {
-        let queue = self.queues.entry(asked.key().to_owned()).or_default();
+        let queue = self.by_key.entry(asked.key().to_owned()).or_default();
         match end {
             Completion::Done(reply) => {
                 queue.acknowledged.extend(asked.value());
@@ -62,11 +62,11 @@ impl Traffic for Queues {
     }
 
     fn last(&mut self) -> Vec<Operation> {
-        self.queues.keys().map(|key| Operation::on(Function::Dequeue, key)).collect()
+        self.by_key.keys().map(|key| Operation::on(Function::Dequeue, key)).collect()
     }
 
     fn sequel(&mut self, asked: &Operation, reply: &mut Fields, is_late: bool) -> Sequel {
-        let queue = self.queues.entry(asked.key().to_owned()).or_default();
+        let queue = self.by_key.entry(asked.key().to_owned()).or_default();
         if !reply["value"].is_null() && queue.drains_left > 0 {
             queue.drains_left -= 1;
             return Sequel::Next(asked.clone());
