@@ -36,6 +36,9 @@ use crate::verdict::{Row, Verdict, grouped};
 /// matters only for the much harder histories that a broken cluster can produce.
 const BUDGET: Budget = Budget::time(Duration::from_mins(1));
 
+/// The most operations that a history may have to be drawn. Each takes about 150 bytes of the report.
+pub(crate) const DRAWN_MAX: usize = 200_000;
+
 pub(crate) const LINEARIZABLE: &str = "linearizable";
 const SEQUENTIAL: &str = "sequential";
 const UNORDERED: &str = "unordered";
@@ -183,9 +186,9 @@ impl Property {
             history.file_name().filter(|_| draws).map(|it| it.to_string_lossy().into_owned());
         let (mut report, mut page) =
             Check { property: self, text: &text, title }.run().with_context(name)?;
-        if let Some(page) = &mut page {
+        if page.is_some() || draws && matches!(report.finding, Finding::Illegal { .. }) {
             let nodes = Nodes::read(|each| json_lines::read(&text, each)).with_context(name)?;
-            nodes.name_on_page(page);
+            page.iter_mut().for_each(|page| nodes.name_on_page(page));
             nodes.name_in_report(&mut report);
         }
         Ok((report, page))
@@ -264,7 +267,7 @@ impl Check<'_> {
         let (level, Report { operations: count, unknown, .. }) = (self.property.level, &report);
         let verdict = format!("{word} {level} ({count} operations, {unknown} unknown)");
         let page = |title| Page::new(title, verdict, &report, faults).with_bars(operations, say);
-        let page = self.title.clone().map(page);
+        let page = self.title.clone().filter(|_| operations.len() <= DRAWN_MAX).map(page);
         (report, page)
     }
 

@@ -12,7 +12,7 @@ use std::path::Path;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use crate::binaries::invocation;
-use crate::judge::Drawing;
+use crate::judge::{DRAWN_MAX, Drawing};
 use crate::nemesis::{Effect, FaultReport};
 use crate::outcome::Outcome;
 use crate::verdict::{Row, Verdict, grouped, overall};
@@ -146,6 +146,11 @@ fn time_lines(outcome: &Outcome) -> Markup {
                         summary { h2 { (title) } }
                         iframe title=(title) sandbox="allow-scripts" srcdoc=(page.render(report)) {}
                     }
+                }
+            } @else if workload.counts.acknowledged + workload.counts.unknown > 0 {
+                p class="sub" {
+                    "A history of over " (grouped(DRAWN_MAX as u64)) " operations, or one without a success, has no "
+                    "time line here. " code { "lincheck check --html" } " draws that of " (workload.claim.name) "."
                 }
             }
         }
