@@ -1,4 +1,4 @@
-"""Runs `database/` through `ssh`, as a service, in network namespaces and on loop devices."""
+"""Runs `database/` through `ssh`, in a container, as a service, in network namespaces and on loop devices."""
 
 import getpass
 import json
@@ -132,6 +132,19 @@ def test_a_paused_node_on_another_host_dies_with_the_harness(command, ssh, tmp_p
         harness.kill()
     wait_until(lambda: not servers(tmp_path))
     shutil.rmtree((tmp_path / "home").read_text().strip())
+
+
+@needs_root
+def test_a_container_command_controls_a_node_with_process_ids_of_its_own(command, tmp_path):
+    container = ["unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-c", f"touch {tmp_path}/up; exec sleep 600"]
+    with subprocess.Popen(container) as process:
+        try:
+            wait_until((tmp_path / "up").exists)
+            shell = f"nsenter --pid=/proc/{process.pid}/ns/pid_for_children --mount=/proc/{process.pid}/ns/mnt sh"
+            run(0, command("kill,pause,restart", 11, nodes=1, shell=shell))
+        finally:
+            process.kill()
+    assert (tmp_path / "out/node-0.log").read_text().count("listening on") == 3
 
 
 def on_hosts(ssh, hosts):

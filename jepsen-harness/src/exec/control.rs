@@ -52,7 +52,8 @@ impl Nodes<'_> {
             // The shell's input ends when the harness dies, and the background job then kills the node.
             let script = format!(
                 "exec 3<&0\n{{ read -r _ <&3; kill_all; }} >/dev/null 2>&1 &\n\
-                 setsid sh -c 'echo $$ >\"$0\" && exec sh -c \"$1\"' \"$pid_file\" {} </dev/null 3<&-",
+                 setsid sh -c 'echo $$ >\"$0\" && exec sh -c \"$1\"' \"$pid_file\" {} </dev/null 3<&-\n\
+                 status=$?; kill $!; exit $status",
                 quoted(&call.script)
             );
             self.send(&mut process, &call, &self.remote(id, &script).script).await;
@@ -136,11 +137,16 @@ impl Nodes<'_> {
     /// Asks a node to stop, and waits until it has.
     pub(super) async fn terminate(&mut self, id: usize) -> Result<()> {
         self.request_stop(id).await?;
-        if let Some(process) = &mut self.all[id].process
-            && !process.ended(self.config.start_time()).await
-        {
-            let seconds = self.config.start_time().as_secs();
-            bail!("node {id} did not stop within {seconds} s of node.stop_signal");
+        let limit = self.config.start_time();
+        let has_ended = if self.are_remote() {
+            self.ask(self.remote(id, "await_end"), limit).await?
+        } else if let Some(process) = &mut self.all[id].process {
+            process.ended(limit).await
+        } else {
+            true
+        };
+        if !has_ended {
+            bail!("node {id} did not stop within {} s of node.stop_signal", limit.as_secs());
         }
         self.all[id].process = None;
         self.ensure_down(id).await
@@ -153,7 +159,7 @@ impl Nodes<'_> {
         }
         if self.are_remote() {
             let name = format!("{signal:?}").to_uppercase();
-            let script = format!("kill -s {name} -- -$(cat \"$pid_file\")");
+            let script = format!("kill -{name} -$(cat \"$pid_file\")");
             return self.run(&self.remote(id, &script)).await;
         }
         self.all[id].process.iter_mut().for_each(|it| it.signal_group(signal.into()));
@@ -212,8 +218,11 @@ impl Nodes<'_> {
         }
         let deadline = Instant::now() + QUESTION_MAX;
         for id in up {
+            // On another host, processes may be left after the shell has ended.
+            let is_remote = self.are_remote();
             if let Some(process) = &mut self.all[id].process
-                && !process.ended(deadline.saturating_duration_since(Instant::now())).await
+                && (!process.ended(deadline.saturating_duration_since(Instant::now())).await
+                    || is_remote)
             {
                 let _ = self.kill(&[id]).await;
             }
