@@ -188,7 +188,9 @@ impl Property {
             Check { property: self, text: &text, title }.run().with_context(name)?;
         if page.is_some() || draws && matches!(report.finding, Finding::Illegal { .. }) {
             let nodes = Nodes::read(|each| json_lines::read(&text, each)).with_context(name)?;
-            page.iter_mut().for_each(|page| nodes.name_on_page(page));
+            if let Some(page) = &mut page {
+                nodes.name_on_page(page);
+            }
             nodes.name_in_report(&mut report);
         }
         Ok((report, page))
