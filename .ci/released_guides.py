@@ -24,7 +24,25 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", CHECKOUT / "target")).resolve()
 SERVER_MAIN = "fn main() -> std::process::ExitCode { ringleader::run() }"
 
 # The changelog's upgrade steps for these programs, each as the old text and the new.
-EDITS: list[tuple[str, str]] = []
+EDITS: list[tuple[str, str]] = [
+    # A typed state machine has events, and its `apply` gets a context.
+    ("embed::typed::{Member, StateMachine};", "embed::typed::{Context, Member, StateMachine};"),
+    (
+        "    fn apply(&mut self, _index: u64, amount",
+        "    type Event = ();\n    fn apply(&mut self, _cx: &mut Context<'_, Self>, amount",
+    ),
+    # A state on disk loses its `apply` for one command, and `apply_batch` takes that name.
+    (
+        """    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
+        let mut answer = Vec::new();
+        self.write(|items| put(items, command).map(|it| answer = it).map(|()| index))?;
+        Ok(answer)
+    }
+
+    fn apply_batch(""",
+        "    fn apply(",
+    ),
+]
 
 
 def git(*arguments: str) -> str:

@@ -7,7 +7,7 @@
 
 use crate::state::Map;
 use crate::{Cluster, KEYS, Ringleader, command, free_addresses};
-use ringleader_node::embed::{BoxError, Error, Member, StateMachine};
+use ringleader_node::embed::{BoxError, Context, Error, Halt, Member, StateMachine};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -23,9 +23,9 @@ const CAPACITY_RUN: Duration = Duration::from_secs(10);
 struct Slow(Map, Duration);
 
 impl StateMachine for Slow {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
         std::thread::sleep(self.1);
-        self.0.apply(command)
+        self.0.apply(cx, command)
     }
 
     fn query(&self, query: &[u8]) -> Vec<u8> {

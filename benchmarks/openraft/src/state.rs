@@ -4,7 +4,9 @@
 //! length of the old value. A query is a key, and returns its value.
 
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition};
-use ringleader_node::embed::{Batch, BoxError, DiskStateMachine, Records, StateMachine};
+use ringleader_node::embed::{
+    Batch, BoxError, Context, DiskStateMachine, Halt, Records, StateMachine,
+};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,10 +21,16 @@ fn split(command: &[u8]) -> (&[u8; 8], &[u8]) {
     command.split_first_chunk().expect("the clients send a key")
 }
 
-impl StateMachine for Map {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+impl Map {
+    pub(crate) fn put(&mut self, command: &[u8]) -> Vec<u8> {
         let (key, value) = split(command);
         self.0.insert(*key, value.to_vec()).map_or(0, |old| old.len()).to_le_bytes().to_vec()
+    }
+}
+
+impl StateMachine for Map {
+    fn apply(&mut self, _: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
+        Ok(self.put(command))
     }
 
     fn query(&self, key: &[u8]) -> Vec<u8> {
@@ -84,13 +92,7 @@ impl DiskStateMachine for Store {
         Ok(self.0.begin_read()?.open_table(APPLIED)?.get(())?.map_or(0, |it| it.value()))
     }
 
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
-        let mut answer = Vec::new();
-        self.write(|put| put(command).map(|it| answer = it).map(|()| index))?;
-        Ok(answer)
-    }
-
-    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
         self.write(|put| batch.run(|_, command| put(command)))
     }
 

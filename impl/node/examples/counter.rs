@@ -1,7 +1,7 @@
 //! A replicated counter. Run `counter init ID DIRECTORY ADDRESS...` once for each member, and then `counter run` with the
 //! same arguments. It reads lines: a number is added, `get` prints the count, and `leader` the leader's id.
 
-use ringleader_node::embed::typed::{Member, StateMachine};
+use ringleader_node::embed::typed::{Context, Member, StateMachine};
 use ringleader_node::embed::{BoxError, Config, Halt};
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,9 @@ impl StateMachine for Counter {
     type Answer = u64;
     type Query = ();
     type Reply = u64;
+    type Event = ();
 
-    fn apply(&mut self, _index: u64, amount: u64) -> Result<u64, Halt> {
+    fn apply(&mut self, _cx: &mut Context<'_, Self>, amount: u64) -> Result<u64, Halt> {
         self.count = self.count.saturating_add(amount);
         Ok(self.count)
     }

@@ -61,14 +61,8 @@ impl DiskStateMachine for Store {
         Ok(self.0.begin_read()?.open_table(APPLIED)?.get(())?.map_or(0, |it| it.value()))
     }
 
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
-        let mut answer = Vec::new();
-        self.write(|items| put(items, command).map(|it| answer = it).map(|()| index))?;
-        Ok(answer)
-    }
-
-    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
-        self.write(|items| batch.run(|_index, command| put(items, command)))
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+        self.write(|items| batch.run(|_cx, command| put(items, command)))
     }
 
     fn query(&self, key: &[u8]) -> Result<Vec<u8>, BoxError> {

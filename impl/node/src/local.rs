@@ -20,6 +20,10 @@ use tokio::sync::futures::Notified;
 /// A callback for when a local replica starts, is removed, or changes its role or leader.
 pub(crate) type Observer = Rc<dyn Fn(GroupId)>;
 
+/// A check of each request before it reaches a local replica. It gets the sender and whether the
+/// request is a write, and returns the request to pass on, or `None` to refuse it.
+pub(crate) type Gate = Rc<dyn Fn(NodeId, bool, Command) -> Option<Command>>;
+
 /// The host, together with the state and notifications that the driver shares with other tasks.
 pub(crate) struct Local<S: ReplicatedState> {
     /// The host. It is `None` on a client, and once the node has stopped.
@@ -30,6 +34,7 @@ pub(crate) struct Local<S: ReplicatedState> {
     /// that removed it.
     removed: RefCell<BTreeMap<GroupId, LogIndex>>,
     observers: RefCell<Vec<Observer>>,
+    pub(crate) gate: RefCell<Option<Gate>>,
     /// Wakes the driver, because the store may have jobs that the driver has not seen.
     woken: Notify,
     /// Notified whenever a job of the store has completed.
@@ -66,6 +71,7 @@ impl<S: ReplicatedState> Local<S> {
             homes_end,
             removed,
             observers,
+            gate: RefCell::default(),
             woken,
             progress,
             turn: Default::default(),
@@ -154,11 +160,19 @@ impl<S: ReplicatedState> Local<S> {
         group < self.homes_end
     }
 
-    /// Drops the host with its states. Also drops the observers, because they may hold references
-    /// to the node.
+    /// Drops the host with its states. Also drops the observers and the gate, because they may hold
+    /// references to the node.
     pub(crate) fn close(&self) {
         drop(self.host.take());
-        drop(self.observers.take());
+        drop((self.observers.take(), self.gate.take()));
+    }
+
+    /// Passes a request through the gate, if there is one.
+    pub(crate) fn pass(&self, from: NodeId, is_write: bool, request: Command) -> Option<Command> {
+        match &*self.gate.borrow() {
+            Some(gate) => gate(from, is_write, request),
+            None => Some(request),
+        }
     }
 
     pub(crate) fn observe(&self, observer: Observer) {

@@ -204,6 +204,20 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
+    /// Makes the reads behind a request of the Raft machine wait until `index` is applied, except
+    /// for those that need only that index.
+    pub(crate) fn on_read_index(&mut self, request: RequestId, index: LogIndex) {
+        for id in self.read_batches.take(request) {
+            if let Some(Open { asked: Asked::Read { query }, .. }) = self.open.get(&id)
+                && let Some(answer) = S::answer_by_index(query, index)
+            {
+                self.reply(id, Outcome::Done(answer));
+            } else {
+                self.reads.entry(index).or_default().push(id);
+            }
+        }
+    }
+
     /// Answers the reads whose read index has been applied. Answers at least one such read, and
     /// continues while `more` returns true.
     pub(crate) fn answer_reads(

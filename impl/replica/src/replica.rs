@@ -655,9 +655,7 @@ impl<S: ReplicatedState> Replica<S> {
                 let before = self.answers.insert(index, id);
                 assert!(before.is_none(), "entry {} answers two requests", index.0);
             }
-            Ask::ReadReady { id, index } => {
-                self.reads.entry(index).or_default().extend(self.read_batches.take(id));
-            }
+            Ask::ReadReady { id, index } => self.on_read_index(id, index),
             Ask::SendRange { to, term, prev, last, commit } => {
                 self.send_stored(to, term, (prev, last), commit);
             }

@@ -149,6 +149,13 @@ pub trait ReplicatedState:
     /// When the underlying storage fails.
     fn read(&self, query: &Command) -> Result<Command, StateError>;
 
+    /// Answers a strong read that needs only its read index, and returns `None` for any other. Such
+    /// a read does not wait until the entries up to that index are applied.
+    #[must_use]
+    fn answer_by_index(_query: &Command, _index: LogIndex) -> Option<Command> {
+        None
+    }
+
     /// Returns the index of the last applied entry that holds a command. Right after a start, this
     /// is the last such entry in the checkpoint.
     fn applied(&self) -> LogIndex;

@@ -64,7 +64,7 @@ impl RaftStateMachine<Types> for Machine {
                     continue;
                 }
                 EntryPayload::Normal(command) => {
-                    answer = self.map.write().expect("no holder panics").apply(&command.0);
+                    answer = self.map.write().expect("no holder panics").put(&command.0);
                 }
                 EntryPayload::Membership(members) => {
                     self.meta.last_membership = StoredMembership::new(Some(entry.log_id), members);

@@ -121,6 +121,11 @@ impl<S: ReplicatedState> Driver<S> {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
                     return Ok(());
                 }
+                let Some(command) = self.local.pass(self.network.id(), asked.is_write(), command)
+                else {
+                    self.requests.end(number, Outcome::Refused(RefusedBecause::LeaderBusy));
+                    return Ok(());
+                };
                 let event = asked.event(RequestId(number), command);
                 if !self.step(|host, now| host.request(now, group, event))? {
                     self.requests.postpone(number, Obstacle::NoReplica);

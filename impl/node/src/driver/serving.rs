@@ -59,6 +59,10 @@ impl<S: ReplicatedState> Driver<S> {
                     Access::ReadEventual if is_readable => Asked::ReadEventual,
                     Access::Read | Access::ReadEventual | _ => Asked::Read,
                 };
+                let Some(command) = self.local.pass(peer.from, asked.is_write(), command) else {
+                    self.respond(peer, Response::Refused);
+                    return Ok(());
+                };
                 let mut timeline = self.local.stopwatch.begin(self.instant);
                 timing::hand_to_replica(&self.local, &self.clocks, &mut timeline, group, asked);
                 let number = self.requests.open_for(peer, timeline, asked.is_write());

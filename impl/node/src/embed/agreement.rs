@@ -14,7 +14,7 @@ use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{Application, GROUP, Lineage, Origin, Request};
+use ringleader_replica::embed::{GROUP, Lineage, Origin, Request};
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
 use ringleader_wire::codec;
 use std::cell::{Cell, RefCell};
@@ -40,6 +40,9 @@ const NOTE_WAIT: Duration = Duration::from_secs(1);
 /// `INTERVAL` applies after that.
 const FOUNDING_INTERVAL: Duration = Duration::from_millis(20);
 const INTERVAL: Duration = Duration::from_millis(100);
+
+/// Comparisons are at least this many times as far apart as one digest takes.
+const DIGEST_SPACING: u32 = 50;
 
 /// The status message that a member sends to the other members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -70,8 +73,7 @@ pub(super) struct Agreement {
     /// Random bits for the final id.
     random: u64,
     pub(super) version: u64,
-    /// Whether the state machine supports digests, or `None` until that has been checked.
-    gives_digests: Cell<Option<bool>>,
+    gives_digests: bool,
     compare_interval: Duration,
     /// The last note of each other member, and when it arrived.
     notes: RefCell<BTreeMap<NodeId, (Note, Instant)>>,
@@ -80,12 +82,12 @@ pub(super) struct Agreement {
 }
 
 impl Agreement {
-    pub(super) fn new(config: &Config, lineage: Lineage, random: u64) -> Self {
+    pub(super) fn new(config: &Config, lineage: Lineage, random: u64, gives_digests: bool) -> Self {
         Self {
             lineage: Cell::new(lineage),
             random,
             version: config.version,
-            gives_digests: Cell::new(None),
+            gives_digests,
             compare_interval: config.compare_interval,
             notes: RefCell::default(),
             last_sent: RefCell::default(),
@@ -108,6 +110,11 @@ impl<S: State> Service<S> {
         self.agreement.lineage.get().is_final(self.cluster_id())
     }
 
+    /// Returns whether this member belongs to a new cluster that has no final id yet.
+    pub(super) fn is_being_founded(&self) -> bool {
+        !self.is_founded() && self.agreement.lineage.get().origin.is_of_new_cluster()
+    }
+
     fn is_from_earlier_release(&self) -> bool {
         matches!(self.agreement.lineage.get().origin, Origin::Earlier | Origin::Mixed)
     }
@@ -122,16 +129,11 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Returns whether the state machine supports digests. The answer is cached, because finding
-    /// out computes a digest, which may be expensive.
+    /// Returns whether this member takes part in comparisons. One that runs a later version than
+    /// the cluster does not.
     fn gives_digests(&self) -> bool {
-        let known = &self.agreement.gives_digests;
-        if known.get().is_none() {
-            let digest = |state: &S| state.place().with(|it| it.digest()).ok();
-            let found = self.with_replica(|it| it.readable_eventually().and_then(digest)).flatten();
-            known.set(found.map(|it| it.is_some()));
-        }
-        known.get() == Some(true)
+        let version = self.with_replica(|it| it.state().bookkeeping().timeline().version());
+        self.agreement.gives_digests && version == Some(self.agreement.version)
     }
 
     pub(super) fn on_note(&self, from: NodeId, message: &[u8]) {
@@ -253,7 +255,12 @@ impl<S: State> Service<S> {
         while !self.is_founded() {
             let leads = reports.borrow_and_update().is_leader();
             leads_since = leads_since.or(Some(Instant::now())).filter(|_| leads);
-            if leads_since.is_some_and(|since| self.may_found(since)) {
+            let is_restored = matches!(self.agreement.lineage.get().origin, Origin::Backup(_));
+            let may_found = leads_since.is_some_and(|since| self.may_found(since));
+            if may_found && is_restored {
+                self.owe_leap();
+            }
+            if may_found && self.pay_leap().await {
                 let id = self.agreement.lineage.get().draw(self.agreement.random);
                 self.node.write_here(GROUP, Request::Found(id).encode()).await;
                 drop(self.follow_identity());
@@ -307,7 +314,9 @@ impl<S: State> Service<S> {
     /// or a member has no digest yet. `last` holds the time and the log index of the last
     /// comparison.
     async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) {
-        if !self.gives_digests() || last.0.elapsed() < self.agreement.compare_interval {
+        let interval =
+            self.agreement.compare_interval.max(DIGEST_SPACING * self.bridge.digest_cost());
+        if !self.gives_digests() || last.0.elapsed() < interval {
             return;
         }
         let applied = || self.with_replica(|it| it.state().applied());

@@ -13,7 +13,7 @@ use super::config::check_member;
 use super::directory::owner_of;
 use super::error::Error;
 use super::report::{Peer, PendingChange, Role};
-use super::service::{RETRY_DELAY, Service, State, refused, result_of};
+use super::service::{RETRY_DELAY, Service, State, refused, removed, result_of};
 use super::upkeep::FENCE_SERVICE;
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
 use bytes::Bytes;
@@ -95,6 +95,9 @@ impl<S: State> Service<S> {
                 Err(Setback::Passing(error)) => error,
             };
             is_in_doubt |= error == Error::Unknown;
+            if self.has_left() {
+                return Err(if is_in_doubt { Error::Unknown } else { removed() });
+            }
             if !self.may_retry(began, &error).await {
                 return Err(if is_in_doubt { Error::Unknown } else { error });
             }
@@ -265,7 +268,21 @@ impl<S: State> Service<S> {
 
     pub(super) async fn remove(&self, id: u64) -> Result<(), Error> {
         let is_recorded = Cell::new(false);
-        self.repeat(async || self.try_to_remove(NodeId(id), &is_recorded).await).await
+        self.repeat(async || {
+            let result = self.try_to_remove(NodeId(id), &is_recorded).await;
+            // The leader no longer answers a member that has removed itself.
+            let is_out = NodeId(id) == self.node.id()
+                && (self.has_left() || (is_recorded.get() && self.is_out_of_raft()));
+            if is_out { Ok(()) } else { result }
+        })
+        .await
+    }
+
+    /// Returns whether this member knows that it is leaving, and that it no longer votes.
+    fn is_out_of_raft(&self) -> bool {
+        let members = self.applied_members();
+        let own = members.member(self.node.id());
+        own.is_some_and(|it| it.1 == Standing::Leaving && !members.voters.contains(it.0.slot))
     }
 
     /// Makes one attempt to remove a member. `is_recorded` is true if an earlier attempt marked the
@@ -325,8 +342,8 @@ impl<S: State> Service<S> {
         self.node.call(to, CHANGE_SERVICE, request).await.is_ok_and(|it| it == DONE)
     }
 
-    /// Asks the leader to carry out an operation. If no leader is known, as on a member that was
-    /// removed, asks every connected peer.
+    /// Asks the leader to carry out an operation. If no leader is known, as on a member that is
+    /// leaving, asks every connected peer.
     async fn call_leader(&self, operation: u8, member: NodeId) -> Result<(), Setback> {
         let connected =
             || self.node.peers().into_iter().filter(|&it| self.node.answers(it)).collect();
@@ -339,7 +356,7 @@ impl<S: State> Service<S> {
     }
 
     /// Serves a call of [`CHANGE_SERVICE`].
-    pub(super) async fn serve_change(&self, request: Bytes) -> Bytes {
+    pub(super) async fn serve_change(&self, from: NodeId, request: Bytes) -> Bytes {
         let (operation, node) = match request[..] {
             [operation, id] => (operation, Some(u64::from(id))),
             [operation, ref id @ ..] => (operation, id.try_into().ok().map(u64::from_le_bytes)),
@@ -348,6 +365,7 @@ impl<S: State> Service<S> {
         // The linearizable read ensures that the applied members reflect every entry that was
         // acknowledged before this call.
         let is_done = if let Some(node) = node.map(NodeId)
+            && (self.is_insider(from) || (operation, node) == (REMOVE, from))
             && self.node.leader(GROUP) == Some(self.node.id())
             && (operation == TRANSFER
                 || matches!(
@@ -470,13 +488,22 @@ impl<S: State> Service<S> {
                 FENCE_SERVICE,
             );
             tracing::warn!("recovering: this member gives up all others, and what only they hold");
+            self.owe_leap();
             self.node.force(GROUP, forced).await;
         }
         let recorded = self
             .until("this member has not elected itself", |it| it.group().is_leader().then_some(()));
         recorded.await.map_err(|_| Error::Unknown)?;
         self.require_solitude().await?;
-        self.repeat(async || self.edit(Edit::KeepOnly(own), "").await).await?;
+        if is_alone {
+            // An earlier call may have ended in a crash before its leap.
+            self.owe_leap();
+        }
+        self.repeat(async || {
+            self.pay_leap().await;
+            self.edit(Edit::KeepOnly(own), "").await
+        })
+        .await?;
         // Take a snapshot, so that after a restart this member knows which members were given up
         // before it hears from any of them.
         self.take_snapshot().await.map(drop).map_err(|_| Error::Unknown)

@@ -13,7 +13,8 @@ use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
 use super::pending::Reply;
 use super::progress::Progress;
-use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
+use super::service::{RETRY_DELAY, Service, State, no_leader, refused, removed, result_of};
+use super::vetting::Cleared;
 use super::window::{Gathering, Window};
 use crate::client::Pipe;
 use crate::limits::REQUEST_TIMEOUT;
@@ -53,6 +54,8 @@ pub(super) struct Command {
     pub(super) bytes: Vec<u8>,
     /// The minimum application version that the command requires.
     pub(super) required: u64,
+    /// Whether the members of lower versions have understood the command.
+    pub(super) is_vetted: bool,
     pub(super) reply: Reply<Vec<u8>>,
 }
 
@@ -278,6 +281,16 @@ impl<S: State> Pipeline<'_, S> {
     fn on_response(&mut self, number: u64, response: Option<Response<'_>>) {
         let batch = self.open.get_mut(&number).expect("the batch is open");
         match response {
+            // The answers of another version may not suit this one, so take them from the own copy.
+            Some(Response::Answers(entry, _))
+                if self.service.dialect.is_some()
+                    && self.leadership.is_some_and(|it| !self.service.speaks_like(it.1))
+                    && self.service.with_replica(|it| it.status().applied.0 < entry)
+                        == Some(true)
+                    && self.service.has_own_copy() =>
+            {
+                self.await_own_copy(number, entry, Error::AnswerLost);
+            }
             Some(Response::Answers(entry, items)) => {
                 if !self.answer(number, items.map(|it| result_of(Response::from_bytes(it)))) {
                     self.await_own_copy(number, entry, Error::AnswerLost);
@@ -376,6 +389,7 @@ impl<S: State> Pipeline<'_, S> {
         while let Some((&number, batch)) = self.open.iter().find(|(_, it)| it.call.is_some())
             && let Stage::Failed(error) = &batch.stage
             && (*error == Error::Stopped
+                || self.service.has_left()
                 || batch.commands.iter().all(|it| it.overdue_by(self.deadline, self.now).is_some()))
         {
             let error = if batch.is_in_doubt() { Error::Unknown } else { error.clone() };
@@ -396,6 +410,9 @@ impl<S: State> Pipeline<'_, S> {
     /// Sends as many queued commands as the window allows. If commands are held back only by a
     /// delay, returns the time at which to call this again.
     async fn send_new(&mut self) -> Option<Instant> {
+        if !self.queue.is_empty() && self.service.has_left() {
+            self.queue.drain(..).for_each(|mut it| it.work.fail(removed()));
+        }
         if self.queue.is_empty() || self.retry_at.is_some() || !self.service.is_founded() {
             return None;
         }
@@ -421,6 +438,10 @@ impl<S: State> Pipeline<'_, S> {
             if room == 0 {
                 break;
             }
+            let cleared = self.service.vet(&mut self.queue).await;
+            if cleared == Cleared::Vetted && !self.queue.front()?.work.is_vetted {
+                return Some(self.now + RETRY_DELAY);
+            }
             let mut first_commands = self.queue.iter().take(batch_max.min(room));
             let mut bytes = 0;
             let is_full = self.queue.len() >= batch_max.min(self.enough())
@@ -437,7 +458,7 @@ impl<S: State> Pipeline<'_, S> {
                 return Some(self.last_sent + PACE);
             }
             self.gathering.on_send(std::mem::take(&mut self.is_gathering) && !is_full);
-            if let Some(number) = self.begin_batch(batch_max.min(room)) {
+            if let Some(number) = self.begin_batch(batch_max.min(room), cleared) {
                 self.send(number).await;
             }
         }
@@ -463,12 +484,14 @@ impl<S: State> Pipeline<'_, S> {
 
     /// Takes up to `count` commands from the queue, opens a batch for them, and returns its number.
     /// Returns `None` if all of them have failed or been abandoned.
-    fn begin_batch(&mut self, count: usize) -> Option<u64> {
+    fn begin_batch(&mut self, count: usize, cleared: Cleared) -> Option<u64> {
         let (required, late) = (self.queue.front()?.work.required, self.timed_out());
         let (mut commands, mut bytes) = (Vec::with_capacity(count.min(self.queue.len())), 0);
         while commands.len() < count
             && bytes < BATCH_BYTES
-            && let Some(mut command) = self.queue.pop_front_if(|it| it.work.required == required)
+            && let Some(mut command) = self.queue.pop_front_if(|it| {
+                it.work.required == required && (it.work.is_vetted || cleared == Cleared::All)
+            })
         {
             if command.goes_on(self.deadline.of_unsent(), self.now, &late) {
                 command.work.reply.is_in_doubt = true;

@@ -3,6 +3,7 @@
 use super::agreement::identity;
 use super::directory;
 use super::error::Error;
+use super::vetting::Dialect;
 use crate::limits::ADDRESS_LENGTH_MAX;
 use crate::peer::{Cluster, FIRST_CLIENT, PeerTls};
 use crate::start::{NodeOptions, Options};
@@ -45,6 +46,9 @@ pub struct Config {
     snapshot_interval: usize,
     pub(super) version: u64,
     pub(super) compare_interval: Duration,
+    pub(super) priority: u8,
+    /// Set by a typed member when it starts.
+    pub(super) dialect: Option<Dialect>,
 }
 
 impl Config {
@@ -76,6 +80,8 @@ impl Config {
             snapshot_interval: Tuning::default().checkpoint_bytes,
             version: 0,
             compare_interval: Duration::from_secs(1),
+            priority: 0,
+            dialect: None,
         }
     }
 
@@ -155,18 +161,24 @@ impl Config {
     /// Sets the version of the application in this process, which is 0 by default. The member
     /// announces the version to the cluster, and
     /// [`apply_requiring`](super::Member::apply_requiring) fails while any member's version is
-    /// lower than the required one. Raise the version whenever a release adds a command or changes
-    /// the behavior of a command.
+    /// lower than the required one. Raise the version in each release that changes a command, its
+    /// effect or the form of the state.
     pub fn version(self, version: u64) -> Self {
         Self { version, ..self }
     }
 
     /// Sets the minimum interval at which the members compare the
     /// [digests](super::StateMachine::digest) of their states, while this member is the leader and
-    /// commands are arriving. The default is one second. Raise it if computing a digest reads the
-    /// whole state.
+    /// commands are arriving. The default is one second. The interval grows by itself to 50 times
+    /// the time that a digest takes.
     pub fn compare_interval(self, compare_interval: Duration) -> Self {
         Self { compare_interval, ..self }
+    }
+
+    /// Sets this member's priority, which is 0 by default. A leader hands over to the voter with the
+    /// highest priority, if that is higher than its own and the voter has caught up.
+    pub fn priority(self, priority: u8) -> Self {
+        Self { priority, ..self }
     }
 
     /// Creates the data directory. Call this once in a member's life, as a deliberate step, and

@@ -21,8 +21,8 @@ pub enum Error {
     /// Repeating the request will not help: it is too long or invalid, or the query panicked.
     #[error("the request was refused: {0}")]
     Refused(String),
-    /// The command has had no effect, because it requires a version of the application that some member lacks. Try again
-    /// once all members are upgraded.
+    /// The command has had no effect, because some member runs a version of the application that
+    /// must not or cannot read it. Try again once all members are upgraded.
     #[error("the command was refused: {0}")]
     NeedsUpgrade(String),
     /// The command was applied or the query has run, but the answer was dropped because it is too

@@ -8,7 +8,8 @@ use super::pending::{Pending, Reply};
 use super::reads::{Closure, Kind, Read};
 use super::report::{Peer, Report};
 use super::thread::{Change, Channels, IS_MEMBERS_THREAD, Job, Lanes, in_memory, on_disk};
-use ringleader_replica::embed::{BYTES_MAX, DiskStateMachine, StateMachine};
+use super::watcher::Watcher;
+use ringleader_replica::embed::{BYTES_MAX, BoxError, DiskStateMachine, StateMachine};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -52,10 +53,7 @@ impl Member {
     ///
     /// # Errors
     /// [`Error::NotInitialized`], [`Error::Directory`], [`Error::Config`] or [`Error::Failed`].
-    pub fn start(
-        config: Config,
-        machine: impl StateMachine + Send + 'static,
-    ) -> Result<Self, Error> {
+    pub fn start(config: Config, machine: impl StateMachine) -> Result<Self, Error> {
         Self::spawn(config, true, |config, channels| in_memory(config, machine, channels)).wait()
     }
 
@@ -74,10 +72,7 @@ impl Member {
     /// Like [`Member::start`], but for an asynchronous program. Neither this call nor dropping the
     /// last handle blocks, so await [`Member::stop`] before the program exits or opens the
     /// directory again.
-    pub fn start_async(
-        config: Config,
-        machine: impl StateMachine + Send + 'static,
-    ) -> Pending<Self> {
+    pub fn start_async(config: Config, machine: impl StateMachine) -> Pending<Self> {
         Self::spawn(config, false, |config, channels| in_memory(config, machine, channels))
     }
 
@@ -147,6 +142,7 @@ impl Member {
         self.submit((budget, lane), bytes.len(), |reply| Command {
             bytes,
             required: version,
+            is_vetted: false,
             reply,
         })
     }
@@ -190,6 +186,22 @@ impl Member {
     ) -> Pending<T> {
         let closure = |reply| Read::Closure(Box::new(Closure::new(read, reply)));
         self.submit_read(Kind::StaleClosure, 0, closure)
+    }
+
+    /// Returns a watcher of the events that commands with an index above `after` emit. Pass the
+    /// last index that an earlier watcher has returned, on any member, to resume there. Pass
+    /// [`Report::applied`] to begin now.
+    #[must_use]
+    pub fn watch(&self, after: u64) -> Watcher<Vec<u8>> {
+        self.watch_decoded(after, Ok)
+    }
+
+    pub(super) fn watch_decoded<E: 'static>(
+        &self,
+        after: u64,
+        decode: fn(Vec<u8>) -> Result<E, BoxError>,
+    ) -> Watcher<E> {
+        Watcher::new(Arc::clone(&self.shared.lanes.feed), after, decode)
     }
 
     /// Returns this member's view of the cluster, without contacting other members. A change of
@@ -307,7 +319,8 @@ impl Member {
     }
 
     /// Hands over leadership, takes a snapshot and stops the member. Open calls fail. The result is
-    /// the same as that of [`Member::stopped`].
+    /// the same as that of [`Member::stopped`]. If a query or a command is stuck, the member stops
+    /// without a snapshot after [`Config::timeout`], and the call fails.
     pub fn stop(&self) -> Pending<()> {
         self.shared.lanes.stop.notify_one();
         self.stopped()

@@ -8,7 +8,7 @@
 //! ```no_run
 //! use ringleader_node::embed::{Config, Error, Member, StateMachine};
 //!
-//! fn serve(machine: impl StateMachine + Send + 'static, is_first_start: bool) -> Result<(), Error> {
+//! fn serve(machine: impl StateMachine, is_first_start: bool) -> Result<(), Error> {
 //!     let founders = ["127.0.0.1:7000", "127.0.0.1:7001", "127.0.0.1:7002"];
 //!     let config = Config::new("orders", founders, 0, "data/0");
 //!     if is_first_start {
@@ -26,8 +26,8 @@
 
 // The module `thread` runs the member's thread, and `member` is the application's handle to it.
 // Calls reach the thread through the queues in `lane`. The thread runs the `Service` from
-// `service`, whose methods are spread over `commands`, `reads`, `changes`, `upkeep`, `agreement`
-// and `backup`.
+// `service`, whose methods are spread over `commands`, `reads`, `changes`, `upkeep`, `agreement`,
+// `gate`, `leading`, `vetting` and `backup`.
 mod agreement;
 mod backup;
 mod changes;
@@ -35,7 +35,9 @@ mod commands;
 mod config;
 mod directory;
 mod error;
+mod gate;
 mod lane;
+mod leading;
 mod member;
 mod pending;
 mod progress;
@@ -47,6 +49,8 @@ mod thread;
 mod tls;
 pub mod typed;
 mod upkeep;
+mod vetting;
+mod watcher;
 mod window;
 
 pub use config::Config;
@@ -55,5 +59,6 @@ pub use member::Member;
 pub use pending::Pending;
 pub use report::{Peer, PendingChange, Report, Role};
 pub use ringleader_replica::embed::{
-    BYTES_MAX, Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine,
+    BYTES_MAX, Batch, BoxError, Context, DiskStateMachine, Halt, Records, StateMachine, Watched,
 };
+pub use watcher::Watcher;

@@ -10,14 +10,16 @@ use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
 use super::pending::Reply;
 use super::progress::{Position, Progress};
-use super::service::{RETRY_DELAY, Service, State, no_leader, refused, result_of};
+use super::service::{RETRY_DELAY, Service, State, no_leader, refused, removed, result_of};
 use crate::limits::{APPLY_SLICE, CALL_TIMEOUT};
 use crate::outcome::{Outcome, RefusedBecause};
 use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
+use ringleader_replica::Replica;
 use ringleader_replica::embed::{
-    ANSWERS_BYTES_MAX, Application, BYTES_MAX, GROUP, Items, Place, Request, Response, guarded,
+    ANSWERS_BYTES_MAX, Application, BYTES_MAX, Errand, GROUP, Items, Place, Request, Response,
+    guarded,
 };
 use std::any::{Any, type_name};
 use std::collections::VecDeque;
@@ -245,7 +247,9 @@ impl<S: State> Service<S> {
             let (deadline, now) = (backlog.deadline, Instant::now());
             let error = served.clone().err().unwrap_or_else(overloaded);
             backlog.reads.retain_mut(|it| it.goes_on(deadline, now, &error));
-            if served.is_err() {
+            if served.is_err() && self.has_left() {
+                backlog.reads.drain(..).for_each(|mut it| it.work.fail(removed()));
+            } else if served.is_err() {
                 failures += 1;
                 sleep(RETRY_DELAY).await;
             }
@@ -272,18 +276,24 @@ impl<S: State> Service<S> {
             let peer = peers.get(failures % peers.len().max(1)).ok_or_else(no_leader)?;
             return self.read_at(*peer, kind, backlog).await;
         }
-        if let Some(leader) = leader.filter(|_| kind == Kind::AtLeader) {
+        // This member's own copy gives the same answer, so it stands in for a leader that is busy
+        // or runs another version.
+        let is_busy = |node| self.fitness_of(node).is_some_and(|it| it.is_busy);
+        if let Some(leader) =
+            leader.filter(|&it| kind == Kind::AtLeader && self.speaks_like(it) && !is_busy(it))
+        {
             let mut reports = self.reports.subscribe();
             let term = reports.borrow().term;
+            // Do not repeat the queries elsewhere if one of them may be what keeps the leader busy.
             return tokio::select! {
                 biased;
                 served = self.read_at(leader, kind, backlog) => served,
-                _ = reports.wait_for(|it| it.term != term) => Err(no_leader()),
+                _ = reports.wait_for(|it| it.term != term && !is_busy(leader)) => Err(no_leader()),
             };
         }
         let entry = self.read_index(kind.is_stale()).await?;
         while !backlog.reads.is_empty() {
-            let loan = self.borrow_machine(entry).await?;
+            let loan = self.borrow_machine(entry, Errand::Call).await?;
             backlog.observe(self.position());
             let (reads, progress) = (std::mem::take(&mut backlog.reads), backlog.progress.take());
             let mut lent = Backlog { reads, deadline: backlog.deadline, progress };
@@ -303,26 +313,33 @@ impl<S: State> Service<S> {
         if is_stale {
             return Ok(LogIndex::ZERO);
         }
-        let answer = answer_of(self.node.read(GROUP, &[], Request::Applied.encode()).await)?;
+        let request = if self.has_time() { Request::ReadIndex } else { Request::Applied };
+        let answer = answer_of(self.node.read(GROUP, &[], request.encode()).await)?;
         let entry = result_of(Response::decode(&answer))?.try_into();
         Ok(LogIndex(u64::from_le_bytes(entry.map_err(|_| Error::Unknown)?)))
     }
 
     /// Borrows the state machine, after waiting until it has applied `entry` and no other task has
     /// it on loan.
-    pub(super) async fn borrow_machine(&self, entry: LogIndex) -> Result<Loan<'_, S>, Error> {
-        let has_applied = |it: &&S| it.applied() >= entry;
-        self.until("this member lags behind the leader", |replica| {
-            replica.readable_eventually().filter(has_applied).map(drop)
-        })
-        .await?;
+    pub(super) async fn borrow_machine(
+        &self,
+        entry: LogIndex,
+        errand: Errand,
+    ) -> Result<Loan<'_, S>, Error> {
+        let current = |replica: &Replica<S>| {
+            let state = replica.readable_eventually().filter(|_| replica.status().applied >= entry);
+            state.map(|it| it.place().clone())
+        };
+        let place = self.until("this member lags behind the leader", current).await?;
         let turn = self.lending.lock().await;
-        let taken = self.until("the state machine is being synced or restored", |replica| {
-            let place = replica.readable_eventually().filter(has_applied)?.place();
-            Some((place.take()?, place.clone()))
-        });
-        let (machine, place) = taken.await?;
-        Ok(Loan { service: self, machine, place, _turn: turn })
+        place.set_wanted(true);
+        let taken = self.until("the state machine is busy", |it| current(it)?.take(errand)).await;
+        place.set_wanted(false);
+        if taken.is_err() {
+            self.node.0.local.change_host(|host| host.repeat_pending(GROUP));
+            self.node.0.local.wake_driver();
+        }
+        Ok(Loan { service: self, machine: taken?, place, _turn: turn })
     }
 
     /// Sends the first queries of the backlog to another member, and delivers its answers.
@@ -344,8 +361,10 @@ impl<S: State> Service<S> {
     }
 
     /// Serves a call of [`QUERY_SERVICE`].
-    pub(super) async fn serve_queries(&self, request: Bytes) -> Bytes {
-        let Some(&is_stale) = request.first().filter(|_| self.has_own_copy()) else {
+    pub(super) async fn serve_queries(&self, from: NodeId, request: Bytes) -> Bytes {
+        let Some(&is_stale) =
+            request.first().filter(|_| self.has_own_copy() && self.is_insider(from))
+        else {
             return Bytes::new();
         };
         let Ok(entry) = self.read_index(is_stale != 0).await else { return Bytes::new() };
@@ -353,7 +372,7 @@ impl<S: State> Service<S> {
         while Items(&queries).next().is_some()
             && (responses.is_empty()
                 || (responses.len() < ANSWERS_BYTES_MAX && began.elapsed() < CALL_SLICE))
-            && let Ok(loan) = self.borrow_machine(entry).await
+            && let Ok(loan) = self.borrow_machine(entry, Errand::Call).await
         {
             (queries, responses) =
                 loan.run(move |machine| answer_slice(machine, &queries, responses)).await;

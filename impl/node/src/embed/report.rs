@@ -35,7 +35,7 @@ pub enum Role {
 
 /// One member's current view of the cluster. Other members may have more recent information.
 ///
-/// The indexes in a report are the ones that `apply_at` receives: each command has its own index,
+/// The indexes in a report are the ones that `apply` sees: each command has its own index,
 /// even if it shares a log entry with other commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

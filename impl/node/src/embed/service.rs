@@ -1,33 +1,36 @@
 //! Defines [`Service`], the state that the tasks on a member's thread share. The modules
-//! `commands`, `reads`, `changes`, `upkeep`, `agreement` and `backup` add methods to it.
+//! `commands`, `reads`, `changes`, `upkeep`, `agreement`, `gate`, `leading`, `vetting` and
+//! `backup` add methods to it.
 
 use super::agreement::Agreement;
 use super::config::Config;
 use super::error::Error;
 use super::lane::Deadline;
+use super::leading::Rivals;
 use super::progress::Position;
 use super::report::{AppliedBy, Report};
+use super::vetting::Dialect;
 use crate::input::Input;
 use crate::limits::{LEADERLESS_MAX, REQUEST_TIMEOUT};
 use crate::node::Node;
 use crate::outcome::RefusedBecause;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Standing;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{Bridge, EmbeddedState, GROUP, Members, Response};
+use ringleader_replica::embed::{Bridge, Errand, GROUP, Members, Place, Response};
+use ringleader_wire::Command;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::{Mutex, Notify, watch};
+use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The wait before a call is tried again.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The state of a member, whose machine can be lent to another thread.
-pub(super) trait State: EmbeddedState<Machine: Send> {}
-
-impl<S: EmbeddedState<Machine: Send>> State for S {}
+pub(super) use ringleader_replica::embed::EmbeddedState as State;
 
 pub(super) struct Service<S: State> {
     pub(super) node: Node<S>,
@@ -38,6 +41,10 @@ pub(super) struct Service<S: State> {
     /// The lock that a task must hold while it borrows the state machine.
     pub(super) lending: Mutex<()>,
     pub(super) agreement: Agreement,
+    pub(super) rivals: Rivals,
+    pub(super) dialect: Option<Dialect>,
+    /// The leap of the index that must be written before anything else.
+    pub(super) leap: RefCell<Option<Command>>,
     pub(super) timeout: Duration,
     pub(super) cluster: [u8; 16],
     pub(super) founders: ReplicaSet,
@@ -67,6 +74,9 @@ impl<S: State> Service<S> {
             stirred,
             lending: Mutex::new(()),
             agreement,
+            rivals: Rivals::new(config.priority),
+            dialect: config.dialect,
+            leap: RefCell::default(),
             timeout: config.timeout,
             cluster: config.cluster_id(),
             founders: config.founders(),
@@ -142,6 +152,38 @@ impl<S: State> Service<S> {
         self.until("the snapshot is still being taken", taken).await?
     }
 
+    /// Waits until no query or command has the state machine, because the final snapshot needs it,
+    /// and lets no other begin. Returns `None` if one of them is stuck.
+    pub(super) async fn recall_machine(&self) -> Option<MutexGuard<'_, ()>> {
+        let place = self.with_replica(|it| it.state().place().clone());
+        let is_called = || matches!(place.as_ref().and_then(Place::trip), Some((_, Errand::Call)));
+        let mut recalled = std::pin::pin!(async {
+            let turn = self.lending.lock().await;
+            place.as_ref().inspect(|it| it.set_wanted(true));
+            while is_called() {
+                sleep(Duration::from_millis(1)).await;
+            }
+            turn
+        });
+        loop {
+            match timeout(self.timeout.max(LEADERLESS_MAX), &mut recalled).await {
+                Ok(turn) => return Some(turn),
+                Err(_) if is_called() => {
+                    place.iter().for_each(Place::give_up);
+                    return None;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Returns whether another member has announced the version of the application that this one
+    /// runs. If not, neither may understand the other's queries or answers.
+    pub(super) fn speaks_like(&self, other: NodeId) -> bool {
+        let theirs = self.with_replica(|it| it.state().bookkeeping().version_of(other));
+        theirs == Some(self.agreement.version)
+    }
+
     /// Calls `look` on the replica after each turn of the driver, until it returns `Some`. On a
     /// timeout, fails with `obstacle` as the message.
     pub(super) async fn until<T>(
@@ -187,6 +229,10 @@ pub(super) fn result_of(response: Option<Response<'_>>) -> Result<Vec<u8>, Error
     }
 }
 
+pub(super) fn removed() -> Error {
+    Error::Refused("this member was removed from the cluster".to_owned())
+}
+
 pub(super) fn no_leader() -> Error {
     Error::Unavailable("no leader was reached in time".to_owned())
 }
@@ -196,6 +242,10 @@ pub(super) fn no_leader() -> Error {
 pub(super) fn refused(why: RefusedBecause) -> Error {
     match why {
         RefusedBecause::Stopping => Error::Stopped,
+        RefusedBecause::LeaderBusy => Error::Unavailable(
+            "the leader refused the request, because it is busy or this process is no member"
+                .to_owned(),
+        ),
         // Replace the standard messages of these two refusals. They state the time limit of one
         // attempt, but a call makes several attempts.
         RefusedBecause::NoLeader => no_leader(),

@@ -10,10 +10,11 @@ use super::pending::Reply;
 use super::reads::{Kind, Read};
 use super::report::{Peer, Report, Role};
 use super::service::{Service, State};
+use crate::limits::APPLY_SLICE;
 use crate::node::Node;
 use ring::rand::{SystemRandom, generate};
 use ringleader_replica::embed::{
-    Bridge, DiskStateMachine, Embedded, GROUP, Limits, OnDisk, StateMachine, Workers,
+    Bridge, DiskStateMachine, Embedded, Feed, GROUP, Limits, OnDisk, StateMachine, Workers, guarded,
 };
 use ringleader_replica::host::States;
 use std::cell::Cell;
@@ -74,6 +75,8 @@ pub(super) struct Lanes {
     pub(super) reads: (Budget, [Lane<Read>; Kind::ALL.len()]),
     pub(super) jobs: (Budget, Lane<Job>),
     pub(super) stop: Notify,
+    /// The way back, for events.
+    pub(super) feed: Arc<Feed>,
 }
 
 /// The thread's ends of the channels to its handle.
@@ -98,6 +101,7 @@ impl Lanes {
 impl Drop for Ending {
     fn drop(&mut self) {
         self.0.close();
+        self.0.feed.close();
         self.1.send_modify(|it| (it.role, it.leader) = (Role::Stopped, None));
     }
 }
@@ -107,20 +111,22 @@ struct Surroundings<'a> {
     opened: &'a Opened,
     random: u64,
     bridge: Rc<Bridge>,
-    /// Must be notified whenever a background job of the state has completed.
-    progress: Arc<Notify>,
+    workers: Workers,
 }
 
-/// The states for the host, and the state machine's applied index if it stores one.
-type Made<S> = Result<(States<S>, u64), Error>;
+/// The states for the host, the state machine's applied index if it stores one, and whether it
+/// gives digests.
+type Made<S> = Result<(States<S>, u64, bool), Error>;
 
 pub(super) fn in_memory(
     config: &Config,
-    machine: impl StateMachine + Send + 'static,
+    machine: impl StateMachine,
     channels: Channels,
 ) -> Result<(), Error> {
-    run(config, channels, |Surroundings { opened, bridge, .. }| {
-        Ok((Embedded::states(machine, opened.store.clone(), Limits::default(), bridge), 0))
+    run(config, channels, |Surroundings { opened, bridge, workers, .. }| {
+        let gives_digests = !matches!(guarded("digest", || machine.digest()), Ok(None));
+        let settings = (Limits::default(), bridge);
+        Ok((Embedded::states(machine, opened.store.clone(), settings, workers), 0, gives_digests))
     })
 }
 
@@ -129,20 +135,15 @@ pub(super) fn on_disk(
     mut machine: Box<dyn DiskStateMachine>,
     channels: Channels,
 ) -> Result<(), Error> {
-    run(config, channels, |Surroundings { opened, random, bridge, progress }| {
+    run(config, channels, |Surroundings { opened, random, bridge, workers }| {
         config.data_directory().restore_seed(opened, &mut *machine)?;
         let held = machine.applied().map_err(|error| {
             Error::Failed(format!("the state machine's `applied` failed: {error}"))
         })?;
-        let workers = Workers::new(move |job| {
-            let progress = Arc::clone(&progress);
-            spawn_blocking(move || {
-                job();
-                progress.notify_one();
-            });
-        });
+        let gives_digests = !matches!(guarded("digest", || machine.digest()), Ok(Ok(None)));
+        let settings = (Limits::default(), random, bridge);
         let storage = (opened.store.clone(), Arc::clone(&opened.disk));
-        Ok((OnDisk::states(machine, storage, (Limits::default(), random, bridge), workers), held))
+        Ok((OnDisk::states(machine, storage, settings, workers), held, gives_digests))
     })
 }
 
@@ -163,7 +164,15 @@ fn run<S: State>(
         .on_thread_start(|| IS_MEMBERS_THREAD.set(true))
         .build()
         .map_err(Error::failed)?;
-    LocalSet::new().block_on(&runtime, serve(config, channels, states))
+    let result = LocalSet::new().block_on(&runtime, serve(config, channels, states));
+    if result == Err(stuck()) {
+        runtime.shutdown_background();
+    }
+    result
+}
+
+fn stuck() -> Error {
+    Error::failed("it has stopped without a snapshot, because a query or a command does not return")
 }
 
 fn random() -> Result<u64, Error> {
@@ -180,13 +189,18 @@ async fn serve<S: State>(
     let directory = config.data_directory();
     let opened = directory.open(S::IS_ON_DISK, config.origin(), random)?;
     let woken = Rc::clone(&stirred);
-    let bridge = Rc::new(Bridge::new(config.version, random, move || woken.notify_one()));
-    let (states, held) = states(Surroundings {
-        opened: &opened,
-        random,
-        bridge: Rc::clone(&bridge),
-        progress: Arc::clone(&progress),
-    })?;
+    let (feed, ended) = (Arc::clone(&lanes.feed), Arc::clone(&progress));
+    let bridge = Rc::new(Bridge::new(config.version, feed, random, move || woken.notify_one()));
+    let workers = Workers::new(move |job| {
+        let ended = Arc::clone(&ended);
+        spawn_blocking(move || {
+            job();
+            ended.notify_one();
+        });
+    });
+    let workers = workers.with_slice(APPLY_SLICE);
+    let (states, held, gives_digests) =
+        states(Surroundings { opened: &opened, random, bridge: Rc::clone(&bridge), workers })?;
     let Opened { wal, recovered, disk, store, origin, final_id, runs } = opened;
     let (lineage, log_end) = (config.lineage(origin, S::IS_ON_DISK), wal.durable().0);
     let options = config.node_options(random, lineage, final_id);
@@ -199,7 +213,7 @@ async fn serve<S: State>(
         .unwrap_or_else(|| OnDisk::check_start_without_replica(held))
         .map_err(Error::failed)?;
     config.joined_addresses().for_each(|(member, address)| node.set_address(member, address));
-    let agreement = Agreement::new(config, lineage, random);
+    let agreement = Agreement::new(config, lineage, random, gives_digests);
     let service =
         Rc::new(Service::new(node.clone(), config, (bridge, stirred), agreement, reports));
     service.follow_identity()?;
@@ -219,6 +233,8 @@ async fn serve<S: State>(
         error = service.keep_up(&directory) => Err(error),
         () = service.tidy_table() => Ok(()),
         () = service.keep_agreement() => Ok(()),
+        () = service.keep_time() => Ok(()),
+        () = service.keep_best_leader() => Ok(()),
         () = lanes.stop.notified() => Ok(()),
     };
     if let Err(error) = &result {
@@ -226,10 +242,10 @@ async fn serve<S: State>(
     }
     lanes.close();
     node.hand_over().await;
-    // Wait until no reader has the state machine on loan, because the final snapshot needs it.
-    let _turn = service.lending.lock().await;
+    let turn = service.recall_machine().await;
     node.stop().await;
-    running.await.map_err(Error::failed).and(result)
+    running.await.map_err(Error::failed)?;
+    turn.ok_or_else(stuck).and(result)
 }
 
 async fn resume_after_jobs<S: State>(node: Node<S>, progress: Arc<Notify>) {

@@ -1,15 +1,15 @@
 //! A member whose commands, answers and queries are Rust types.
 //!
-//! Values are encoded with serde as `MessagePack`, including the names of fields and variants. A
-//! later release of the application can therefore add a variant, or a field with
-//! `#[serde(default)]`, and still read older commands and snapshots. `examples/counter.rs` is a
-//! complete program.
+//! Values are encoded with serde, including the names of fields and variants. A later release of
+//! the application can therefore add a variant, or a field with `#[serde(default)]`, and still read
+//! older commands and snapshots. `examples/counter.rs` and `examples/locks.rs` are complete programs.
 
-use super::{BoxError, Config, Error, Pending};
+use super::vetting::Dialect;
+use super::{Config, Error, Pending, Watcher};
 pub use ringleader_replica::embed::typed::{
-    Batch, DiskStateMachine, Encoded, StateMachine, decode, encode,
+    Batch, Context, DiskContext, DiskStateMachine, Encoded, StateMachine, decode, encode,
 };
-use ringleader_replica::embed::typed::{decode_output, encode_checked};
+use ringleader_replica::embed::typed::{are_equal, decode_output, restate};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt;
@@ -43,20 +43,16 @@ pub trait Types<M> {
     /// The type of a command.
     type Command: Serialize + DeserializeOwned;
     /// The type of the answer to a command.
-    type Answer: DeserializeOwned;
+    type Answer: Serialize + DeserializeOwned;
     /// The type of a query.
-    type Query: Serialize;
+    type Query: Serialize + DeserializeOwned;
     /// The type of the reply to a query.
-    type Reply: DeserializeOwned;
+    type Reply: Serialize + DeserializeOwned;
+    /// The type of an event.
+    type Event: Serialize + DeserializeOwned;
 
     /// Returns the application version that a command requires.
     fn required_version(command: &Self::Command) -> u64;
-
-    /// Encodes a query, and checks that it decodes again.
-    ///
-    /// # Errors
-    /// When the query breaks a limit of the encoding.
-    fn encode_query(query: &Self::Query) -> Result<Vec<u8>, BoxError>;
 }
 
 impl<M: StateMachine> Types<M> for InMemory {
@@ -64,13 +60,10 @@ impl<M: StateMachine> Types<M> for InMemory {
     type Answer = M::Answer;
     type Query = M::Query;
     type Reply = M::Reply;
+    type Event = M::Event;
 
     fn required_version(command: &M::Command) -> u64 {
         M::required_version(command)
-    }
-
-    fn encode_query(query: &M::Query) -> Result<Vec<u8>, BoxError> {
-        encode_checked(query)
     }
 }
 
@@ -79,14 +72,17 @@ impl<M: DiskStateMachine> Types<M> for OnDisk {
     type Answer = M::Answer;
     type Query = M::Query;
     type Reply = M::Reply;
+    type Event = M::Event;
 
     fn required_version(command: &M::Command) -> u64 {
         M::required_version(command)
     }
+}
 
-    fn encode_query(query: &M::Query) -> Result<Vec<u8>, BoxError> {
-        encode_checked(query)
-    }
+/// Adds the functions that read commands of type `C` to the settings.
+fn speaking<C: Serialize + DeserializeOwned>(mut config: Config) -> Config {
+    config.dialect = Some(Dialect { restate: restate::<C>, are_equal: are_equal::<C> });
+    config
 }
 
 impl<M: StateMachine> Member<M> {
@@ -95,12 +91,12 @@ impl<M: StateMachine> Member<M> {
     /// # Errors
     /// The same as for [`super::Member::start`].
     pub fn start(config: Config, machine: M) -> Result<Self, Error> {
-        super::Member::start(config, Encoded(machine)).map(Self::of)
+        super::Member::start(speaking::<M::Command>(config), Encoded(machine)).map(Self::of)
     }
 
     /// Starts a member without blocking, as [`super::Member::start_async`] does.
     pub fn start_async(config: Config, machine: M) -> Pending<Self> {
-        let started = super::Member::start_async(config, Encoded(machine));
+        let started = super::Member::start_async(speaking::<M::Command>(config), Encoded(machine));
         Pending::new(async move { started.await.map(Self::of) })
     }
 }
@@ -111,12 +107,13 @@ impl<M: DiskStateMachine> Member<M, OnDisk> {
     /// # Errors
     /// The same as for [`super::Member::start_on_disk`].
     pub fn start_on_disk(config: Config, machine: M) -> Result<Self, Error> {
-        super::Member::start_on_disk(config, Encoded(machine)).map(Self::of)
+        super::Member::start_on_disk(speaking::<M::Command>(config), Encoded(machine)).map(Self::of)
     }
 
     /// Starts a member without blocking, as [`super::Member::start_on_disk_async`] does.
     pub fn start_on_disk_async(config: Config, machine: M) -> Pending<Self> {
-        let started = super::Member::start_on_disk_async(config, Encoded(machine));
+        let started =
+            super::Member::start_on_disk_async(speaking::<M::Command>(config), Encoded(machine));
         Pending::new(async move { started.await.map(Self::of) })
     }
 }
@@ -138,9 +135,8 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
     /// disk. Commands submitted through one member are applied at most once, and in the order of
     /// the calls.
     pub fn apply(&self, command: &K::Command) -> Pending<K::Answer> {
-        // Check that the command decodes, because an undecodable command would halt every member.
-        let checked = encode_checked(command).and_then(|it| decode::<K::Command>(&it).map(|_| it));
-        let call = checked.map(|it| self.untyped.apply_requiring(K::required_version(command), it));
+        let required = K::required_version(command);
+        let call = encode(command).map(|it| self.untyped.apply_requiring(required, it));
         let call = call.map_err(|it| Error::Refused(format!("cannot encode the command: {it}")));
         Pending::new(async move {
             decode_output(&call?.await?).map_err(|error| {
@@ -166,11 +162,17 @@ impl<M: 'static, K: Types<M> + 'static> Member<M, K> {
     }
 
     fn ask(query: &K::Query, call: impl FnOnce(Vec<u8>) -> Pending<Vec<u8>>) -> Pending<K::Reply> {
-        let call = K::encode_query(query).map(call);
+        let call = encode(query).map(call);
         let call = call.map_err(|it| Error::Refused(format!("cannot encode the query: {it}")));
         Pending::new(async move {
             decode_output(&call?.await?).map_err(|error| Error::Refused(error.to_string()))
         })
+    }
+
+    /// Returns a watcher of the events after an index. See [`super::Member::watch`].
+    #[must_use]
+    pub fn watch(&self, after: u64) -> Watcher<K::Event> {
+        self.untyped.watch_decoded(after, |event| decode_output(&event))
     }
 
     /// Runs a closure as a linearizable read of this member's own copy of the state, so that

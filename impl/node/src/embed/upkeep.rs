@@ -9,9 +9,11 @@ use super::agreement::{FINAL_ID_SERVICE, NOTE_SERVICE};
 use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
 use super::directory::Directory;
 use super::error::Error;
+use super::leading::FITNESS_SERVICE;
 use super::reads::QUERY_SERVICE;
 use super::report::has_applied_own_term;
 use super::service::{Service, State};
+use super::vetting::{VETTING_SERVICE, restate_all};
 use crate::input::Input;
 use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
@@ -67,9 +69,17 @@ impl<S: State> Service<S> {
     /// the node's tasks first run.
     pub(super) fn listen(self: &Rc<Self>) {
         let service = Rc::clone(self);
-        self.node.serve(CHANGE_SERVICE, move |_, request| {
+        let gate = move |from, is_write, request| service.pass(from, is_write, request);
+        self.node.0.local.gate.replace(Some(Rc::new(gate)));
+        if let Some(dialect) = self.dialect {
+            self.node.serve(VETTING_SERVICE, move |_, it| Box::pin(restate_all(dialect, it)));
+        }
+        let service = Rc::clone(self);
+        self.node.listen(FITNESS_SERVICE, move |from, it| service.rivals.on_message(from, &it));
+        let service = Rc::clone(self);
+        self.node.serve(CHANGE_SERVICE, move |from, request| {
             let service = Rc::clone(&service);
-            Box::pin(async move { service.serve_change(request).await })
+            Box::pin(async move { service.serve_change(from, request).await })
         });
         let service = Rc::clone(self);
         self.node.serve(LOG_SERVICE, move |_, request| {
@@ -79,9 +89,9 @@ impl<S: State> Service<S> {
             })
         });
         let service = Rc::clone(self);
-        self.node.serve(QUERY_SERVICE, move |_, request| {
+        self.node.serve(QUERY_SERVICE, move |from, request| {
             let service = Rc::clone(&service);
-            Box::pin(async move { service.serve_queries(request).await })
+            Box::pin(async move { service.serve_queries(from, request).await })
         });
         let service = Rc::clone(self);
         self.node.listen(NOTE_SERVICE, move |from, message| service.on_note(from, &message));
@@ -293,7 +303,7 @@ impl<S: State> Service<S> {
                 self.node.send(peer, MOVED_SERVICE, message.clone());
             }
             // Forget a removed member only once it cannot be reached. While it runs, it should
-            // learn of its removal, and may still make calls.
+            // learn of its removal.
             if !self.node.send(peer, service, message.clone()) && offered.has_left(peer) {
                 self.node.forget(peer);
             }

@@ -12,11 +12,13 @@ mod on_disk;
 mod overload;
 mod processes;
 mod recovery;
+mod stalls;
 mod starting;
 mod upgrades;
+mod versions;
 
 use ringleader_node::embed::{
-    BYTES_MAX, BoxError, Config, Error, Member, Pending, Report, StateMachine,
+    BYTES_MAX, BoxError, Config, Context, Error, Halt, Member, Pending, Report, StateMachine,
 };
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -31,9 +33,9 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 struct Tape(Vec<u8>);
 
 impl StateMachine for Tape {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, _: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
         self.0.extend(command);
-        self.query(command)
+        Ok(self.query(command))
     }
 
     fn query(&self, query: &[u8]) -> Vec<u8> {

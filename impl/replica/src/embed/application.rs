@@ -1,23 +1,31 @@
 //! Common interfaces to the two kinds of application state machine (in memory and on disk) and to
 //! their two adapters. `Bookkeeping` and the drivers use them.
 
-use super::bookkeeping::Bookkeeping;
+use super::bookkeeping::{Bookkeeping, Ran};
+use super::context::Context;
+use super::keeper::{Keeper, Place};
 use super::machine::{
     Apply, Batch, BoxError, DiskStateMachine, Records, StateMachine, attempted, guarded,
 };
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::Group;
+use ringleader_core::ids::LogIndex;
 use ringleader_wire::Command;
 use std::any::Any;
-use std::cell::RefCell;
-use std::rc::Rc;
+use std::ops::RangeInclusive;
 
 /// An application's state machine, either in memory or on disk. The methods turn the machine's
 /// panics into errors.
 #[expect(clippy::missing_errors_doc, reason = "each error is a failure or a panic of the machine")]
-pub trait Application: 'static {
+pub trait Application: Send + 'static {
     /// Applies a batch.
     fn apply(&mut self, batch: Batch<'_>) -> Result<(), StateError>;
+
+    /// Converts the state to later versions. A state on disk does that in `apply` instead, because
+    /// each change must be stored with the index of a command.
+    fn migrate(&mut self, _: &mut Context, _: RangeInclusive<u64>) -> Result<(), StateError> {
+        Ok(())
+    }
 
     /// Answers a query.
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, StateError>;
@@ -36,10 +44,17 @@ pub trait Application: 'static {
 /// A [`StateMachine`] as an [`Application`].
 pub struct InMemory<M>(pub M);
 
-impl<M: StateMachine + 'static> Application for InMemory<M> {
+impl<M: StateMachine> Application for InMemory<M> {
     fn apply(&mut self, batch: Batch<'_>) -> Result<(), StateError> {
-        attempted("apply", || batch.run(|index, command| Ok(self.0.try_apply(index, command)?)))
-            .map(drop)
+        attempted("apply", || batch.run(|cx, command| Ok(self.0.apply(cx, command)?))).map(drop)
+    }
+
+    fn migrate(
+        &mut self,
+        cx: &mut Context,
+        versions: RangeInclusive<u64>,
+    ) -> Result<(), StateError> {
+        attempted("migrate", || Ok(self.0.migrate(cx, versions)?))
     }
 
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, StateError> {
@@ -62,7 +77,7 @@ impl<M: StateMachine + 'static> Application for InMemory<M> {
 
 impl Application for dyn DiskStateMachine {
     fn apply(&mut self, batch: Batch<'_>) -> Result<(), StateError> {
-        attempted("apply", || self.apply_batch(batch))
+        attempted("apply", || DiskStateMachine::apply(self, batch))
     }
 
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, StateError> {
@@ -93,50 +108,28 @@ pub(super) fn apply_batch(
     if has_run {
         Ok(())
     } else {
-        Err(StateError::new("the state machine's `apply_batch` has not run its batch to the end"))
+        Err(StateError::new("the state machine's `apply` has not run its batch to the end"))
     }
 }
 
-/// A shared slot that holds a machine. To use the machine on another thread, take it out of the
-/// slot. Calls that need the machine report that they are pending until it is put back.
-pub struct Place<A: ?Sized>(Rc<RefCell<Option<Box<A>>>>);
-
-impl<A: ?Sized> Place<A> {
-    pub(super) fn new(machine: Box<A>) -> Self {
-        Self(Rc::new(RefCell::new(Some(machine))))
+/// Sends the machine to do the next part of an entry's work, and reports that the entry is pending.
+/// Returns `true` once no work is left. `done` wraps the result for the adapter.
+pub(super) fn advance<A: Application + ?Sized, T: Send + 'static>(
+    (bookkeeping, keeper): (&mut Bookkeeping, &mut Keeper<A, T>),
+    (entry, request): (LogIndex, &Command),
+    more: &mut dyn FnMut() -> bool,
+    done: fn(Ran) -> T,
+) -> Result<bool, StateError> {
+    // Begin no entry while the machine is wanted, so that a member which stops can take a snapshot.
+    if keeper.is_free() || (keeper.is_home() && bookkeeping.is_within_batch()) {
+        let Some(run) = bookkeeping.next_run(entry, request, more)? else { return Ok(true) };
+        keeper.admit_visits();
+        if keeper.is_free() {
+            let slice = keeper.workers.slice;
+            keeper.send(run.errand(), move |machine| run.on(machine, slice).map(done));
+        }
     }
-
-    /// Takes the machine out of the slot. Returns `None` if it has already been taken.
-    #[must_use]
-    pub fn take(&self) -> Option<Box<A>> {
-        self.0.take()
-    }
-
-    /// Puts the machine back. The driver must then call `Host::repeat_pending`.
-    pub fn put_back(&self, machine: Box<A>) {
-        self.0.replace(Some(machine));
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.borrow().is_none()
-    }
-
-    /// Runs `work` with the machine on the current thread.
-    ///
-    /// # Errors
-    /// The errors of `work`, or [`StateError::pending`] while the machine is out of the slot.
-    pub fn with<T>(
-        &self,
-        work: impl FnOnce(&mut A) -> Result<T, StateError>,
-    ) -> Result<T, StateError> {
-        self.0.borrow_mut().as_deref_mut().map_or_else(|| Err(StateError::pending()), work)
-    }
-}
-
-impl<A: ?Sized> Clone for Place<A> {
-    fn clone(&self) -> Self {
-        Self(Rc::clone(&self.0))
-    }
+    Err(StateError::pending())
 }
 
 /// The interface through which a driver uses the in-memory adapter and the on-disk adapter.

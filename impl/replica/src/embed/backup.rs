@@ -6,9 +6,9 @@
 //! block with the length 2^64 - 1 marks the end. Each block ends with a running checksum of all
 //! blocks so far.
 
-use super::bookkeeping::{Bookkeeping, Kind, Limits, failed};
+use super::bookkeeping::{Bookkeeping, Kind, Limits, Timeline, failed};
 use super::bridge::Bridge;
-use super::encoding::{Reader, THIRD_VERSION, Writer, later_version};
+use super::encoding::{FOURTH_VERSION, Reader, THIRD_VERSION, Writer, later_version};
 use super::machine::{DiskStateMachine, Records, attempted};
 use super::on_disk::{restore_all, sync};
 use crate::action::LogRecord;
@@ -25,7 +25,7 @@ const MAGIC: &[u8; 8] = b"RLBACKUP";
 const END: u64 = u64::MAX;
 
 /// The description of the state that a backup holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct Header {
     /// Whether the state comes from a [`DiskStateMachine`]. If not, the state is a single record.
     pub is_on_disk: bool,
@@ -33,15 +33,17 @@ pub struct Header {
     pub index: u64,
     /// The highest application version that any command up to `index` required.
     pub required: u64,
+    /// The time, the timers and the version of the state.
+    pub timeline: Timeline,
 }
 
 /// Writes a backup.
 ///
 /// # Errors
 /// When writing to `out` fails, or the machine fails to produce a record.
-pub fn write(mut out: impl Write, header: Header, mut records: Records) -> io::Result<()> {
+pub fn write(mut out: impl Write, header: &Header, mut records: Records) -> io::Result<()> {
     out.write_all(MAGIC)?;
-    out.write_all(&[THIRD_VERSION])?;
+    out.write_all(&[if header.timeline.is_unused() { THIRD_VERSION } else { FOURTH_VERSION }])?;
     let mut checksum = 0;
     let mut block = |length: u64, content: &[u8]| {
         for part in [&length.to_le_bytes()[..], content] {
@@ -52,6 +54,9 @@ pub fn write(mut out: impl Write, header: Header, mut records: Records) -> io::R
     };
     let mut first = Writer::default();
     first.u8(header.is_on_disk.into()).u64(header.index).u64(header.required);
+    if !header.timeline.is_unused() {
+        header.timeline.encode(&mut first);
+    }
     block(first.0.len() as u64, &first.0)?;
     while let Some(record) =
         attempted("snapshot", || records.next().transpose()).map_err(io::Error::other)?
@@ -79,24 +84,36 @@ impl<R: Read> Backup<R> {
     /// # Errors
     /// When the input fails, is damaged, or is not a backup that this release can read.
     pub fn open(input: R) -> io::Result<Self> {
-        let header = Header { is_on_disk: false, index: 0, required: 0 };
-        let mut backup = Self { input, checksum: 0, header };
-        match backup.take(MAGIC.len() as u64 + 1)?.strip_prefix(MAGIC) {
-            Some([THIRD_VERSION]) => {}
+        let mut backup = Self { input, checksum: 0, header: Header::default() };
+        let has_timeline = match backup.take(MAGIC.len() as u64 + 1)?.strip_prefix(MAGIC) {
+            Some([THIRD_VERSION]) => false,
+            Some([FOURTH_VERSION]) => true,
             Some(&[version]) => return Err(io::Error::other(later_version("backup", version))),
             _ => return Err(io::Error::other("it is no file that `Member::backup` has written")),
-        }
+        };
         let first = backup.next_record()?.ok_or_else(damaged)?;
         let header = |mut it: Reader<'_>| {
-            Some(Header { is_on_disk: it.u8()? == 1, index: it.u64()?, required: it.u64()? })
+            let (is_on_disk, index, required) = (it.u8()? == 1, it.u64()?, it.u64()?);
+            let timeline =
+                if has_timeline { Timeline::decode(&mut it)? } else { Timeline::default() };
+            Some(Header { is_on_disk, index, required, timeline })
         };
         backup.header = header(Reader(&first)).ok_or_else(damaged)?;
         Ok(backup)
     }
 
     /// Returns the backup's header.
-    pub fn header(&self) -> Header {
-        self.header
+    pub fn header(&self) -> &Header {
+        &self.header
+    }
+
+    /// Reads the backup to its end, and checks every block.
+    ///
+    /// # Errors
+    /// When the input fails or is damaged.
+    pub fn verify(mut self) -> io::Result<()> {
+        while self.next_record()?.is_some() {}
+        Ok(())
     }
 
     /// Reads `length` bytes. A damaged length allocates no more than the input holds.
@@ -130,7 +147,7 @@ impl<R: Read> Backup<R> {
         view: View,
         founders: ReplicaSet,
     ) -> Result<(u32, [LogRecord; 2]), StateError> {
-        let Header { is_on_disk, index, required } = self.header;
+        let Header { is_on_disk, index, required, timeline } = std::mem::take(&mut self.header);
         let mut last = Vec::new();
         while let Some(record) = self.next_record().map_err(StateError::new)? {
             last = record;
@@ -144,9 +161,9 @@ impl<R: Read> Backup<R> {
         let mut bookkeeping =
             Bookkeeping::new(kind, view, Limits::default(), Rc::<Bridge>::default());
         bookkeeping.members.voters = founders;
-        bookkeeping.begin_after(index, required);
+        bookkeeping.begin_after(index, required, timeline);
         store.blocking(|| {
-            bookkeeping.save(rest)?;
+            bookkeeping.save(bookkeeping.head().rows(rest))?;
             bookkeeping.view.checkpoint().map_err(failed)
         })?;
         let mark = SnapshotMark {
@@ -176,9 +193,6 @@ impl<R: Read + Send + 'static> Backup<R> {
 mod tests {
     use super::*;
 
-    const FIXTURE: &[u8] = include_bytes!("fixture-v3.backup");
-    const HEADER: Header = Header { is_on_disk: true, index: 7, required: 2 };
-
     fn read(file: &[u8]) -> io::Result<(Header, Vec<Vec<u8>>)> {
         let mut backup = Backup::open(file)?;
         let records = std::iter::from_fn(|| backup.next_record().transpose());
@@ -188,14 +202,23 @@ mod tests {
 
     #[test]
     fn a_backup_keeps_its_bytes_and_shows_any_damage() {
-        let (records, mut file) = (vec![b"ab".to_vec(), Vec::new()], Vec::new());
-        write(&mut file, HEADER, Box::new(records.clone().into_iter().map(Ok))).unwrap();
-        assert_eq!(file, FIXTURE);
-        assert_eq!(read(FIXTURE).unwrap(), (HEADER, records));
-        for at in 0..file.len() {
-            let mut damaged = file.clone();
-            damaged[at] ^= 4;
-            assert!(read(&damaged).is_err() && read(&file[..at]).is_err(), "at byte {at}");
+        let fixtures: [(&[u8], _); 2] = [
+            (include_bytes!("fixture-v3.backup"), (0, 0, vec![])),
+            (include_bytes!("fixture-v4.backup"), (5, 2, vec![9])),
+        ];
+        for (fixture, timeline) in fixtures {
+            let ((header, records), mut file) = (read(fixture).unwrap(), Vec::new());
+            let Header { is_on_disk, index, required, timeline: found } = &header;
+            assert_eq!((*is_on_disk, *index, *required), (true, 7, 2));
+            assert_eq!((found.time(), found.version(), found.timers().collect()), timeline);
+            assert_eq!(records, [b"ab".to_vec(), Vec::new()]);
+            write(&mut file, &header, Box::new(records.into_iter().map(Ok))).unwrap();
+            assert_eq!(file, fixture);
+            for at in 0..file.len() {
+                let mut damaged = file.clone();
+                damaged[at] ^= 4;
+                assert!(read(&damaged).is_err() && read(&file[..at]).is_err(), "at byte {at}");
+            }
         }
     }
 }

@@ -1,9 +1,12 @@
 //! A local channel between the replicated state and the member that runs it. It carries answers,
-//! digests and snapshot failures, none of which are replicated.
+//! events, digests and snapshot failures, none of which are replicated.
 
+use super::feed::Feed;
 use crate::state::StateError;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The number of digests that a member keeps, so that it can still be compared with a member that
 /// is this many comparisons behind.
@@ -24,6 +27,9 @@ pub struct Bridge {
     answers: RefCell<Vec<Answers>>,
     /// The latest digests, as pairs of log index and digest.
     digests: RefCell<VecDeque<(u64, u64)>>,
+    /// The time that the last digest took.
+    digest_cost: Cell<Duration>,
+    pub(super) feed: Arc<Feed>,
     /// The number of times that the machine has failed to produce a snapshot.
     failures: Cell<u64>,
     last_failure: RefCell<Option<String>>,
@@ -31,9 +37,10 @@ pub struct Bridge {
 
 impl Bridge {
     /// Creates the bridge for a member that runs this version of the application. The state stores
-    /// the answers to each batch of `caller` in the bridge, and then calls `wake`.
-    pub fn new(version: u64, caller: u64, wake: impl Fn() + 'static) -> Self {
-        Self { version, caller: Some((caller, Box::new(wake))), ..Self::default() }
+    /// the answers to each batch of `caller` in the bridge, and then calls `wake`. Events go to
+    /// `feed`.
+    pub fn new(version: u64, feed: Arc<Feed>, caller: u64, wake: impl Fn() + 'static) -> Self {
+        Self { version, feed, caller: Some((caller, Box::new(wake))), ..Self::default() }
     }
 
     pub(super) fn is_own(&self, caller: u64) -> bool {
@@ -52,7 +59,8 @@ impl Bridge {
         self.answers.take()
     }
 
-    pub(super) fn note_digest(&self, index: u64, digest: u64) {
+    pub(super) fn note_digest(&self, index: u64, digest: u64, cost: Duration) {
+        self.digest_cost.set(cost);
         let mut digests = self.digests.borrow_mut();
         if digests.len() == DIGESTS_MAX {
             digests.pop_front();
@@ -63,6 +71,11 @@ impl Bridge {
     /// Returns the latest digests as pairs of log index and digest, oldest first.
     pub fn digests(&self) -> Vec<(u64, u64)> {
         self.digests.borrow().iter().copied().collect()
+    }
+
+    /// Returns the time that the last digest took.
+    pub fn digest_cost(&self) -> Duration {
+        self.digest_cost.get()
     }
 
     pub(super) fn note_snapshot_failure(&self, error: &StateError) {

@@ -3,7 +3,7 @@
 
 use super::members::{Amendment, TableEdit};
 use crate::state::StateError;
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_protocols::host::NodeId;
 use ringleader_wire::Command;
@@ -29,6 +29,10 @@ pub(super) const SECOND_VERSION: u8 = 2;
 /// The format version that adds batches, the cluster id, application versions, digests and member
 /// amendments.
 pub(super) const THIRD_VERSION: u8 = 3;
+/// The format version that adds time, timers, migrations and leaps of the index.
+pub(super) const FOURTH_VERSION: u8 = 4;
+/// The first bytes of a request with a stamp. The time follows, and then the request.
+const STAMP: [u8; 3] = [MAGIC, FOURTH_VERSION, 13];
 
 /// A sequence of byte strings, each prefixed with its length as four bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +132,17 @@ pub enum Request<'a> {
     /// A write that changes a member's intended role or its address. The set holds the founders,
     /// which are needed if the member list must first be converted to a member table.
     Amend(ReplicaSet, NodeId, Amendment<'a>),
+    /// A write that applies the commands of up to this many timers that are due.
+    Fire(u64),
+    /// A write that migrates the state to this version of the application, if every member has
+    /// announced it.
+    Migrate(u64),
+    /// A write that raises the index to at least this value, so that indexes which a lost history
+    /// has used are not used again.
+    Leap(u64),
+    /// A read that returns a log index which covers every acknowledged write. Unlike
+    /// [`Request::Applied`], it does not wait until the leader has applied the log that far.
+    ReadIndex,
 }
 
 impl<'a> Request<'a> {
@@ -154,8 +169,29 @@ impl<'a> Request<'a> {
             Self::Amend(founders, node, amendment) => {
                 amendment.encode(out.u8(12).set(founders).u64(node.0))
             }
+            Self::Fire(count) => out.u8(14).u64(count),
+            Self::Migrate(version) => out.u8(15).u64(version),
+            Self::Leap(index) => out.u8(16).u64(index),
+            Self::ReadIndex => out.u8(17),
         };
         out.0.into()
+    }
+
+    /// Adds the leader's time to an encoded write, in microseconds since the Unix epoch.
+    #[must_use]
+    pub fn stamped(request: &Command, time: u64) -> Command {
+        [&STAMP[..], &time.to_le_bytes(), request.as_bytes()].concat().into()
+    }
+
+    /// Returns the stamp of an encoded request, or 0 if it has none.
+    pub(super) fn stamp_of(bytes: &[u8]) -> u64 {
+        bytes.strip_prefix(&STAMP).and_then(|it| Reader(it).u64()).unwrap_or_default()
+    }
+
+    /// Returns the response to [`Request::ReadIndex`], or `None` for any other request.
+    pub(super) fn answer_by_index(query: &Command, index: LogIndex) -> Option<Command> {
+        let is_asked = matches!(Request::decode(query.as_bytes()), Ok(Some(Request::ReadIndex)));
+        is_asked.then(|| Response::Done(&index.0.to_le_bytes()).encode())
     }
 
     fn version(&self) -> u8 {
@@ -173,15 +209,19 @@ impl<'a> Request<'a> {
             | Self::Announce(..)
             | Self::Compare
             | Self::Amend(..) => THIRD_VERSION,
+            Self::Fire(_) | Self::Migrate(_) | Self::Leap(_) | Self::ReadIndex => FOURTH_VERSION,
         }
     }
 
-    /// Returns how many application indexes an entry uses in addition to its own. Each command of a
-    /// batch uses one index, whether or not it is applied.
-    pub(super) fn extra_indexes(bytes: &[u8]) -> u64 {
+    /// Returns the count of extra indexes after an entry, given the count `before` it. Each command
+    /// of a batch uses one index, whether or not it is applied, and so does each timer that may fire.
+    pub(super) fn extra_indexes(bytes: &[u8], entry: LogIndex, before: u64) -> u64 {
         match Request::decode(bytes) {
-            Ok(Some(Request::Batch(_, commands))) => commands.count.saturating_sub(1),
-            _ => 0,
+            Ok(Some(Request::Batch(_, Commands { count, .. }) | Request::Fire(count))) => {
+                before + count.saturating_sub(1)
+            }
+            Ok(Some(Request::Leap(index))) => before.max(index.saturating_sub(entry.0)),
+            _ => before,
         }
     }
 
@@ -200,13 +240,14 @@ impl<'a> Request<'a> {
     /// an error: members that understand the request will apply it, so this member must not skip
     /// it.
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Option<Self>, StateError> {
-        match bytes {
+        match bytes.strip_prefix(&STAMP).and_then(|it| it.get(8..)).unwrap_or(bytes) {
             [MAGIC, VERSION, body @ ..] => Ok(Self::decode_body(Reader(body))),
             [MAGIC, SECOND_VERSION, 7, body @ ..] => {
                 Ok(TableEdit::decode(Reader(body)).map(Self::Edit))
             }
             [MAGIC, THIRD_VERSION, body @ ..] => Ok(Self::decode_third(Reader(body))),
-            [MAGIC, version, ..] if *version > THIRD_VERSION => {
+            [MAGIC, FOURTH_VERSION, body @ ..] => Ok(Self::decode_fourth(Reader(body))),
+            [MAGIC, version, ..] if *version > FOURTH_VERSION => {
                 Err(later_version("request", *version))
             }
             _ => Ok(None),
@@ -239,11 +280,21 @@ impl<'a> Request<'a> {
             _ => return None,
         })
     }
+
+    fn decode_fourth(mut body: Reader<'a>) -> Option<Self> {
+        Some(match body.u8()? {
+            14 => Self::Fire(body.u64()?),
+            15 => Self::Migrate(body.u64()?),
+            16 => Self::Leap(body.u64()?),
+            17 => Self::ReadIndex,
+            _ => return None,
+        })
+    }
 }
 
 pub(super) fn later_version(of: &str, found: u8) -> StateError {
     StateError::new(format!(
-        "a {of} has format version {found}; this program reads {THIRD_VERSION}"
+        "a {of} has format version {found}; this program reads {FOURTH_VERSION}"
     ))
 }
 

@@ -1,7 +1,9 @@
 //! The traits that an application implements, and the guard against their panics.
 
+use super::context::Context;
 use crate::state::StateError;
 use std::any::Any;
+use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Any error.
@@ -11,49 +13,36 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// memory, and the library stores its commands and snapshots. For a state that is too large for
 /// memory, implement [`DiskStateMachine`] instead.
 ///
-/// Implement one of [`apply`](StateMachine::apply), [`apply_at`](StateMachine::apply_at) and
-/// [`try_apply`](StateMachine::try_apply). Unlike with
-/// [`typed::StateMachine`](super::typed::StateMachine), forgetting to do so is not a compile error.
-///
-/// `query` runs on a separate thread, and commands wait until it returns. The other methods run on
-/// the thread that also sends heartbeats. If one of those calls takes longer than the election
-/// timeout, a leader loses its leadership.
-pub trait StateMachine {
+/// The methods run one at a time, and never on the thread that sends heartbeats. They may take any
+/// time, but this member's commands and queries wait meanwhile.
+pub trait StateMachine: Send + 'static {
     /// Changes the state and returns the answer for the caller.
     ///
     /// Every member applies the same commands in the same order, and applies them again after a
-    /// restart. The result must therefore depend only on the state and the command: do not use a
+    /// restart. The result must therefore depend only on the state and the arguments: do not use a
     /// clock, random numbers, I/O or the iteration order of a `HashMap`. Answer an invalid command
     /// with an error of your own, because a panic stops every member.
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let _ = command;
-        panic!("{} implements neither `apply` nor `apply_at`", std::any::type_name::<Self>())
-    }
+    ///
+    /// # Errors
+    /// [`Halt`] stops this member and no other. Return it for a command of a later release.
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt>;
 
-    /// Applies a command like [`StateMachine::apply`], and also receives the command's index in the
-    /// log. The index is the same on every member and grows with each command, though not always by
-    /// one, so it can serve as a fencing token.
-    fn apply_at(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        let _ = index;
-        self.apply(command)
-    }
-
-    /// Applies a command like [`StateMachine::apply_at`], but may fail. Implement this method if
-    /// the state may be unable to apply a command, such as a command from a later release.
+    /// Converts the state once every member runs a higher version of the application. All members
+    /// do so at the same index. `versions` are the versions that the cluster reaches with this step.
     ///
     /// # Errors
     /// [`Halt`] stops this member and no other.
-    fn try_apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, Halt> {
-        Ok(self.apply_at(index, command))
+    fn migrate(&mut self, cx: &mut Context, versions: RangeInclusive<u64>) -> Result<(), Halt> {
+        let _ = (cx, versions);
+        Ok(())
     }
 
     /// Answers a query without changing the state. A panic fails only that query.
     fn query(&self, query: &[u8]) -> Vec<u8>;
 
     /// Returns a hash of the state, which members compare to detect that their copies have
-    /// diverged. Either always return a hash or never do. Equal states must have the same hash in
-    /// every release of the application. The hash should be cheap to get, for example a running
-    /// hash.
+    /// diverged. Either always return a hash or never do. Only members with the same version of
+    /// the application are compared, and only after the cluster has migrated to that version.
     fn digest(&self) -> Option<u64> {
         None
     }
@@ -86,7 +75,7 @@ impl Halt {
 }
 
 /// A callback that applies one command.
-pub(super) type Apply<'a> = dyn FnMut(u64, &[u8]) -> Result<Vec<u8>, BoxError> + 'a;
+pub(super) type Apply<'a> = dyn FnMut(&mut Context, &[u8]) -> Result<Vec<u8>, BoxError> + 'a;
 
 /// A source of commands. It passes each command to the given callback, and returns the index of the
 /// last command.
@@ -103,13 +92,14 @@ impl<'a> Batch<'a> {
         Self(source)
     }
 
-    /// Calls `apply` with each command and its index, in order, and returns the last index. `apply` returns the answer.
+    /// Calls `apply` with each command and its context, in order, and returns the last index.
+    /// `apply` returns the answer.
     ///
     /// # Errors
     /// The first error of `apply`.
     pub fn run(
         self,
-        mut apply: impl FnMut(u64, &[u8]) -> Result<Vec<u8>, BoxError>,
+        mut apply: impl FnMut(&mut Context, &[u8]) -> Result<Vec<u8>, BoxError>,
     ) -> Result<u64, BoxError> {
         (self.0)(&mut apply)
     }
@@ -129,10 +119,9 @@ pub type Records = Box<dyn Iterator<Item = Result<Vec<u8>, BoxError>> + Send>;
 /// The library stores the commands, and never a second copy of the state. After a restart it applies only the commands
 /// above [`applied`](DiskStateMachine::applied). A snapshot is read only when another member needs one.
 ///
-/// `apply`, `digest` and `snapshot` run on the thread that sends heartbeats, so they should not
-/// wait for a sync. `query`, `sync`, `restore` and the reading of [`Records`] run on other threads,
-/// and may take as long as they need. Commands and queries wait while `query`, `sync` or `restore`
-/// runs.
+/// The methods run one at a time, and never on the thread that sends heartbeats. They may take any
+/// time, but this member's commands and queries wait meanwhile. Only the reading of [`Records`]
+/// runs beside them.
 ///
 /// The effect of an error or a panic depends on the method:
 ///
@@ -145,19 +134,14 @@ pub trait DiskStateMachine: Any + Send + 'static {
     /// Returns the index of the last command that the state holds, or 0 for a new state.
     fn applied(&self) -> Result<u64, BoxError>;
 
-    /// Applies a command, stores `index` atomically with the change, and returns the answer for the
-    /// caller. A crash may undo the commands since the last [`sync`](DiskStateMachine::sync).
+    /// Applies a batch of commands: begin a transaction, call [`Batch::run`], store the index that
+    /// it returns, and commit. A crash may undo the commands since the last
+    /// [`sync`](DiskStateMachine::sync).
     ///
-    /// This method must be deterministic, like [`StateMachine::apply`]. Return `Err` only if the
+    /// Each command must be deterministic, as in [`StateMachine::apply`]. Return `Err` only if the
     /// storage fails. Answer an invalid command with `Ok` and an error text of your own, because
     /// every member would stop otherwise.
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError>;
-
-    /// Applies several commands, by default with one call of `apply` each. To use one transaction for all of them, begin
-    /// it, call [`Batch::run`], store the index that it returns, and commit.
-    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
-        batch.run(|index, command| self.apply(index, command)).map(drop)
-    }
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError>;
 
     /// Answers a query without changing the state.
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError>;

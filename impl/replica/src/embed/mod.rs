@@ -11,8 +11,11 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `machine` | the two traits, and the guard against their panics |
+//! | `context` | the index, the time, the timers and the events of a command |
 //! | `typed` | the same traits for types that serde encodes |
 //! | `application` | the common interface to both kinds of machine |
+//! | `keeper`, `workers` | the trips of a machine to other threads |
+//! | `feed` | the recent events, for watchers |
 //! | `encoding` | requests, responses, and the integers and byte strings of a snapshot |
 //! | `sessions` | the replicated table of answers, which makes retried commands apply once and in order |
 //! | `members` | the replicated list of members and their addresses |
@@ -29,27 +32,34 @@ pub mod backup;
 mod bookkeeping;
 mod bridge;
 mod caller;
+mod context;
 mod encoding;
+mod feed;
 mod identity;
+mod keeper;
 mod machine;
 mod members;
 mod on_disk;
 mod sessions;
-mod shape;
 mod state;
 pub mod typed;
+mod workers;
 
-pub use application::{Application, EmbeddedState, InMemory, Place};
-pub use bookkeeping::{Bookkeeping, Limits};
+pub use application::{Application, EmbeddedState, InMemory};
+pub use bookkeeping::{Bookkeeping, Limits, Timeline};
 pub use bridge::Bridge;
 pub use caller::{Call, Caller};
+pub use context::{Context, micros_of};
 pub use encoding::{ANSWERS_BYTES_MAX, BYTES_MAX, CommandId, Commands, Items, Request, Response};
+pub use feed::{Feed, Watched};
 pub use identity::{Lineage, Origin};
+pub use keeper::{Errand, Place};
 pub use machine::guarded;
 pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};
 pub use members::{Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
-pub use on_disk::{Job, OnDisk, Workers};
+pub use on_disk::OnDisk;
 pub use state::Embedded;
+pub use workers::{Job, Workers};
 
 use ringleader_core::group::{Config, Timing};
 use ringleader_core::ids::{ReplicaId, Tick};

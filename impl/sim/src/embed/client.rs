@@ -4,7 +4,7 @@
 use super::member::failure;
 use super::oracle::{Oracle, decode, encode};
 use super::subject::Subject;
-use super::world::{Event, Input, World};
+use super::world::{Event, Input, World, stamped};
 use crate::conditions::MS;
 use crate::violation::Violation;
 use ringleader_core::ids::RequestId;
@@ -77,7 +77,7 @@ impl<U: Subject> World<'_, U> {
         let (id, running) = (RequestId(self.next_number()), self.running());
         let (clients, oracle) = (&mut self.clients, self.oracle.lock());
         let (caller, slot) = (&mut clients.callers[client / 2], &mut clients.operations[client]);
-        if slot.is_none() && clients.next_command == oracle.commands.len() {
+        if slot.is_none() && clients.next_command == oracle.sent {
             clients.finished += 1;
             return;
         }
@@ -85,7 +85,7 @@ impl<U: Subject> World<'_, U> {
             let command = self.random.chance(700_000).then(|| {
                 let (first, is_batch) = (clients.next_command, client >= 2);
                 let count = if is_batch { self.random.pick(&[1, 1, 2, 4]) } else { 1 };
-                clients.next_command = oracle.commands.len().min(first + count);
+                clients.next_command = oracle.sent.min(first + count);
                 if is_batch {
                     clients.ordered[client / 2].extend(first..clients.next_command);
                 }
@@ -104,7 +104,7 @@ impl<U: Subject> World<'_, U> {
                 } else {
                     caller.request(call, &commands[0])
                 };
-                HostRequest::Write { id, command }
+                HostRequest::Write { id, command: stamped(&command, self.now, &mut self.random) }
             }
             None => HostRequest::Read { id, query: Request::Query(&[]).encode() },
         };

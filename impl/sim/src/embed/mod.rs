@@ -3,7 +3,8 @@
 //! Each seed runs a cluster with the real host, log, store and sessions of `ringleader_node::embed`, in
 //! virtual time. Messages and answers are lost, duplicated and delayed, the network is partitioned, members
 //! crash and lose unsynced writes, and members are added and removed. Snapshots are taken every few
-//! commands. Sockets, threads and request forwarding are not covered.
+//! commands, and timers fire by clocks that differ by up to a second. Sockets, threads, request
+//! forwarding, watchers and migrations are not covered.
 //!
 //! A reference copy of the machine applies each command once, and is never restored. Every member's
 //! answers are compared with the reference's answers. After each command and each restore, a sample
@@ -96,7 +97,7 @@ impl std::error::Error for Failure {}
 ///
 /// # Errors
 /// Returns the first check that fails.
-pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
+pub fn simulate<M: StateMachine, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
     seeds: Range<u64>,
     machine: impl Fn() -> M,
     command: impl Fn(&mut Random) -> C,

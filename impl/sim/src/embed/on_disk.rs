@@ -9,11 +9,11 @@
 //! member's knowledge.
 
 use super::member::failure;
-use super::oracle::{Answering, Observed, SharedOracle, encode};
+use super::oracle::{Answering, Applied, Observed, SharedOracle, encode, fresh};
 use super::subject::{Subject, Surroundings};
 use crate::random::Random;
 use crate::violation::Violation;
-use ringleader_replica::embed::{Batch, BoxError, DiskStateMachine, OnDisk, Records};
+use ringleader_replica::embed::{Batch, BoxError, Context, DiskStateMachine, OnDisk, Records};
 use ringleader_replica::host::States;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -73,8 +73,14 @@ fn mirror(from: &Path, to: &Path) -> io::Result<()> {
 pub(super) struct DiskMachine<M>(M);
 
 impl<M: DiskStateMachine> Answering for DiskMachine<M> {
-    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        let answer = self.0.apply(index, command).unwrap_or_else(|it| panic!("it failed: {it}"));
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8> {
+        let (index, mut answer) = (cx.index(), Vec::new());
+        let applied = self.0.apply(Batch::new(&mut |apply| {
+            answer = apply(cx, command)?;
+            Ok(index)
+        }));
+        applied.unwrap_or_else(|it| panic!("it failed: {it}"));
+        assert!(cx.timers().is_empty(), "a state on disk cannot set timers");
         let applied = self.0.applied().unwrap_or_else(|it| panic!("`applied` failed: {it}"));
         assert!(applied == index, "after the command {index}, `applied` returns {applied}");
         answer
@@ -152,27 +158,27 @@ impl<M: DiskStateMachine> DiskStateMachine for Member<M> {
         self.observed.machine.0.applied()
     }
 
-    fn apply(&mut self, _: u64, _: &[u8]) -> Result<Vec<u8>, BoxError> {
-        unreachable!("the adapter calls only `apply_batch`")
-    }
-
-    /// Applies a batch to the application's machine, and checks the answers. The reference calls
-    /// `apply` for each command, so this also checks that `apply_batch` and `apply` agree.
-    fn apply_batch(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+    /// Applies a batch to the application's machine, and checks the answers. The reference gets each
+    /// command as a batch of its own, so this also checks that the ends of batches do not matter.
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
         if !std::mem::replace(&mut self.is_checked, true) {
             self.observed.observe_restore(self.observed.position());
             self.observed.oracle.lock().reopens += 1;
         }
         let (mut commands, mut answers) = (Vec::new(), Vec::new());
-        let last = batch.run(|index, command| {
-            let (number, position) = self.observed.before_apply(index, command);
-            commands.push((index, number, self.observed.oracle.lock().commands[number].clone()));
+        let last = batch.run(|cx, command| {
+            let (number, position) = self.observed.before_apply(cx, command);
+            commands.push((
+                fresh(cx),
+                number,
+                self.observed.oracle.lock().commands[number].clone(),
+            ));
             Ok(encode(position, 0))
         })?;
         let machine = &mut self.observed.machine.0;
-        machine.apply_batch(Batch::new(&mut |apply| {
-            for (index, number, command) in &commands {
-                answers.push((*number, apply(*index, command)?));
+        machine.apply(Batch::new(&mut |apply| {
+            for (cx, number, command) in &mut commands {
+                answers.push(Applied::new(*number, apply(cx, command)?, cx));
             }
             Ok(last)
         }))?;

@@ -3,15 +3,16 @@
 //! The log carries a command's number in place of its bytes. A *position* is a count of applied commands.
 
 use crate::violation::Violation;
-use ringleader_replica::embed::BYTES_MAX;
+use ringleader_replica::embed::{BYTES_MAX, Context, Halt};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 /// A common interface to state machines in memory and on disk. Its methods panic if the machine
 /// returns an error.
 pub(super) trait Answering {
-    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8>;
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8>;
     fn query(&self, query: &[u8]) -> Vec<u8>;
     fn digest(&self) -> Option<u64>;
 }
@@ -38,17 +39,51 @@ impl<M> Clone for SharedOracle<M> {
     }
 }
 
+/// A command's number, its answer, and a description of its events and timers.
+pub(super) struct Applied(usize, Vec<u8>, String);
+
+impl Applied {
+    pub(super) fn new(number: usize, answer: Vec<u8>, cx: &Context) -> Self {
+        let events = cx.events().iter().map(|it| format!("the event {}", it.escape_ascii()));
+        let timers =
+            cx.timers().iter().map(|(at, it)| format!("the timer {} at {at:?}", it.escape_ascii()));
+        Self(number, answer, events.chain(timers).collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Returns a context like `cx`, without its events and timers.
+pub(super) fn fresh(cx: &Context) -> Context {
+    Context::new(cx.index(), cx.now(), cx.version())
+}
+
+/// Applies the command with this number in a context of its own, and also returns that context.
+fn apply(
+    machine: &mut impl Answering,
+    cx: &Context,
+    number: usize,
+    command: &[u8],
+) -> (Applied, Context) {
+    let mut cx = fresh(cx);
+    let answer = machine.apply(&mut cx, command);
+    (Applied::new(number, answer, &cx), cx)
+}
+
 /// The answers of the reference at one position.
 struct Step {
-    /// The number of the command that led to this position, and that command's answer.
-    applied: Option<(usize, Vec<u8>)>,
+    /// The command that led to this position.
+    applied: Option<Applied>,
     /// The answer to each query.
     answers: Vec<Vec<u8>>,
     digest: Option<u64>,
 }
 
 pub(super) struct Oracle<M> {
+    /// The commands that the clients send, followed by those of the timers that were set so far.
     pub(super) commands: Vec<Vec<u8>>,
+    /// The number of commands that the clients send.
+    pub(super) sent: usize,
+    /// The time and the command's number of each timer, by the position at which it was set.
+    timers: BTreeMap<usize, Vec<(SystemTime, usize)>>,
     pub(super) queries: Vec<Vec<u8>>,
     reference: M,
     /// A second copy that is never restored. As long as it agrees with the reference, the machine
@@ -80,6 +115,8 @@ impl<M: Answering> Oracle<M> {
         let (positions, steps) = (vec![None; commands.len()], Vec::new());
         let indexes = [(0, 0)].into();
         Self {
+            sent: commands.len(),
+            timers: BTreeMap::new(),
             commands,
             queries,
             reference,
@@ -102,10 +139,17 @@ impl<M: Answering> Oracle<M> {
         self.violation.get_or_insert(Violation::new(check, detail));
     }
 
-    /// Applies the command `number` to the reference and its twin, and records the answers. If
-    /// `number` is `None`, records the answers of the initial state.
-    fn advance(&mut self, index: u64, number: Option<usize>) {
-        let applied = number.map(|it| (it, self.reference.apply(index, &self.commands[it])));
+    /// Applies a command, given by its number, to the reference and its twin, and records the
+    /// answers. Without a command, records the answers of the initial state.
+    fn advance(&mut self, command: Option<(&Context, usize)>) {
+        let number = command.map(|it| it.1);
+        let (applied, cx) =
+            command.map(|(cx, it)| apply(&mut self.reference, cx, it, &self.commands[it])).unzip();
+        for (time, command) in cx.iter().flat_map(Context::timers) {
+            self.timers.entry(self.steps.len()).or_default().push((*time, self.commands.len()));
+            self.commands.push(command.clone());
+            self.positions.push(None);
+        }
         let answers: Vec<_> = self.queries.iter().map(|it| self.reference.query(it)).collect();
         let inputs = self.queries.iter().chain(number.map(|it| &self.commands[it]));
         let outputs = answers.iter().chain(applied.iter().map(|it| &it.1));
@@ -113,7 +157,7 @@ impl<M: Answering> Oracle<M> {
             self.fail("FAILURE", format!("{length} bytes exceed the limit of {BYTES_MAX}"));
         }
         self.steps.push(Step { applied, answers, digest: self.reference.digest() });
-        let answer = number.map(|it| (it, self.twin.apply(index, &self.commands[it])));
+        let answer = command.map(|(cx, it)| apply(&mut self.twin, cx, it, &self.commands[it]).0);
         let answers = self.queries.iter().map(|it| self.twin.query(it)).collect();
         self.compare(
             self.position(),
@@ -133,7 +177,20 @@ impl<M: Answering> Oracle<M> {
         let (check, copy) =
             if was_restored { ("SNAPSHOT", "a restored copy") } else { ("AGREEMENT", "one copy") };
         let Some((kind, input, found, expected)) = all.find(|it| it.2 != it.3) else {
-            if found.digest.zip(expected.digest).is_some_and(|(found, expected)| found != expected)
+            if let Some((Applied(_, _, found), Applied(_, _, expected))) = found
+                .applied
+                .as_ref()
+                .zip(expected.applied.as_ref())
+                .filter(|(found, it)| found.2 != it.2)
+            {
+                let detail = format!(
+                    "after {position} commands, {copy} has [{found:.400}], and another [{expected:.400}]"
+                );
+                self.fail(check, detail);
+            } else if found
+                .digest
+                .zip(expected.digest)
+                .is_some_and(|(found, expected)| found != expected)
             {
                 let detail =
                     format!("after {position} commands, {copy} has another digest than the others");
@@ -151,13 +208,14 @@ impl<M: Answering> Oracle<M> {
 
     /// Checks a command that a member is about to apply, and that will bring the member to
     /// `position`. Advances the reference if no member has reached that position yet.
-    fn before_apply(&mut self, position: usize, index: u64, number: usize) {
+    fn before_apply(&mut self, position: usize, cx: &Context, number: usize) {
+        let index = cx.index();
         if position == self.steps.len() {
             if self.positions[number].replace(position).is_some() {
                 self.fail("ONCE", format!("command {number} is applied twice"));
             }
             self.indexes.insert(index, position);
-            self.advance(index, Some(number));
+            self.advance(Some((cx, number)));
         } else if self.positions[number] != Some(position)
             || self.indexes.get(&index) != Some(&position)
         {
@@ -209,7 +267,7 @@ impl<M: Answering> Observed<M> {
         self.position.store(position, Relaxed);
     }
 
-    fn check(&self, applied: Option<(usize, Vec<u8>)>) {
+    fn check(&self, applied: Option<Applied>) {
         let mut oracle = self.oracle.lock();
         let answers = oracle.queries.iter().map(|it| self.machine.query(it)).collect();
         oracle.compare(
@@ -224,27 +282,36 @@ impl<M: Answering> Observed<M> {
     fn begin(&self) {
         let mut oracle = self.oracle.lock();
         if oracle.steps.is_empty() {
-            oracle.advance(0, None);
+            oracle.advance(None);
         }
     }
 
     /// Notes that this copy is about to apply a command. Returns the command's number, and the position after it.
-    pub(super) fn before_apply(&self, index: u64, command: &[u8]) -> (usize, usize) {
+    pub(super) fn before_apply(&self, cx: &Context, command: &[u8]) -> (usize, usize) {
         self.begin();
         let (number, position) = (decode(command), self.position.fetch_add(1, Relaxed) + 1);
-        self.oracle.lock().before_apply(position, index, number);
+        self.oracle.lock().before_apply(position, cx, number);
         (number, position)
     }
 
-    pub(super) fn observe_apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        let (number, position) = self.before_apply(index, command);
-        let answer = self.machine.apply(index, &self.oracle.lock().commands[number]);
-        self.check(Some((number, answer)));
-        encode(position, 0)
+    /// Applies a command, and sets its timers with the numbers of their commands.
+    pub(super) fn observe_apply(
+        &mut self,
+        cx: &mut Context,
+        command: &[u8],
+    ) -> Result<Vec<u8>, Halt> {
+        let (number, position) = self.before_apply(cx, command);
+        let (applied, _) =
+            apply(&mut self.machine, cx, number, &self.oracle.lock().commands[number]);
+        self.check(Some(applied));
+        for &(time, number) in self.oracle.lock().timers.get(&position).into_iter().flatten() {
+            cx.wake_at(time, encode(number, 0))?;
+        }
+        Ok(encode(position, 0))
     }
 
     /// Checks the numbers and answers of the commands that the machine has just applied as one batch.
-    pub(super) fn observe_batch(&self, applied: Vec<(usize, Vec<u8>)>) {
+    pub(super) fn observe_batch(&self, applied: Vec<Applied>) {
         for (position, applied) in (self.position() + 1 - applied.len()..).zip(applied) {
             let step = Step { applied: Some(applied), answers: Vec::new(), digest: None };
             self.oracle.lock().compare(position, &step, self.was_restored);

@@ -4,7 +4,9 @@
 use super::oracle::{Answering, Observed, SharedOracle, decode, encode};
 use crate::random::Random;
 use crate::violation::Violation;
-use ringleader_replica::embed::{BoxError, Embedded, EmbeddedState, Limits, StateMachine, Workers};
+use ringleader_replica::embed::{
+    BoxError, Context, Embedded, EmbeddedState, Halt, Limits, StateMachine, Workers,
+};
 use ringleader_replica::host::States;
 use ringleader_storage::disk::Disk;
 use ringleader_storage::store::Store;
@@ -57,8 +59,8 @@ pub(super) struct InMemory<'a, M>(pub(super) &'a dyn Fn() -> M);
 pub(super) struct MemoryMachine<M>(M);
 
 impl<M: StateMachine> Answering for MemoryMachine<M> {
-    fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        self.0.try_apply(index, command).unwrap_or_else(|it| panic!("it has halted: {it}"))
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8> {
+        self.0.apply(cx, command).unwrap_or_else(|it| panic!("it has halted: {it}"))
     }
 
     fn query(&self, query: &[u8]) -> Vec<u8> {
@@ -70,7 +72,7 @@ impl<M: StateMachine> Answering for MemoryMachine<M> {
     }
 }
 
-impl<M: StateMachine + 'static> Subject for InMemory<'_, M> {
+impl<M: StateMachine> Subject for InMemory<'_, M> {
     type Machine = MemoryMachine<M>;
     type State = Embedded<Observed<MemoryMachine<M>>>;
 
@@ -84,13 +86,13 @@ impl<M: StateMachine + 'static> Subject for InMemory<'_, M> {
         oracle: &SharedOracle<Self::Machine>,
     ) -> Result<States<Self::State>, Violation> {
         let machine = Observed::new(MemoryMachine((self.0)()), oracle, &it.position);
-        Ok(Embedded::states(machine, it.store, it.limits, Rc::default()))
+        Ok(Embedded::states(machine, it.store, (it.limits, Rc::default()), it.workers))
     }
 }
 
 impl<M: StateMachine> StateMachine for Observed<MemoryMachine<M>> {
-    fn apply_at(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
-        self.observe_apply(index, command)
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
+        self.observe_apply(cx, command)
     }
 
     fn query(&self, _: &[u8]) -> Vec<u8> {

@@ -14,10 +14,11 @@ use ringleader_core::group::Change;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_protocols::host::NodeId;
-use ringleader_replica::embed::{GROUP, Limits};
+use ringleader_replica::embed::{self, GROUP, Limits};
 use ringleader_replica::group_commit::write_groups;
 use ringleader_replica::host::HostAction;
 use ringleader_replica::{Event as Request, Outcome, Role, Status, Tuning};
+use ringleader_wire::Command;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -35,7 +36,7 @@ pub(super) enum Input {
     /// The log write in flight completes.
     Written,
     Task(u64),
-    /// A background job of a state on disk runs.
+    /// A background job of the state runs.
     Job(u64),
 }
 
@@ -107,6 +108,12 @@ pub(super) fn run(
         random,
     };
     world.run()
+}
+
+/// Stamps a write as a leader would whose clock is up to a second ahead.
+pub(super) fn stamped(request: &Command, now: u64, random: &mut Random) -> Command {
+    const START: u64 = 1_800_000_000_000 * MS;
+    embed::Request::stamped(request, START + now + random.below(1000 * MS))
 }
 
 /// Estimates the size of the final state. The chunk size is derived from it, so that a snapshot has
@@ -217,6 +224,9 @@ impl<U: Subject> World<'_, U> {
         if self.is_calm() || running.is_empty() {
             return Ok(());
         }
+        if let Some((leader, _)) = leader {
+            self.fire_timers(leader);
+        }
         let any = self.random.pick(&running);
         let victim = leader.filter(|_| self.random.chance(400_000)).map_or(any, |(id, _)| id);
         match self.random.below(10) {
@@ -230,6 +240,20 @@ impl<U: Subject> World<'_, U> {
             _ => leader.into_iter().for_each(|(id, status)| self.change_members(id, status.voters)),
         }
         Ok(())
+    }
+
+    /// Asks a leader to fire the timers that are due, if the machine has set any.
+    fn fire_timers(&mut self, leader: u8) {
+        let count = {
+            let oracle = self.oracle.lock();
+            oracle.positions[oracle.sent..].iter().filter(|it| it.is_none()).count() as u64
+        };
+        if count > 0 {
+            let command =
+                stamped(&embed::Request::Fire(count).encode(), self.now, &mut self.random);
+            let request = Request::Write { id: RequestId(self.next_number()), command };
+            self.input((0, 0), leader, Input::Request(request));
+        }
     }
 
     fn crash(&mut self, id: u8) -> Result<(), Violation> {
@@ -345,7 +369,8 @@ impl<U: Subject> World<'_, U> {
                 .expect("it runs")
                 .jobs
                 .insert(number, job);
-            self.input((0, 40 * MS), id, Input::Job(number));
+            let most = self.random.pick(&[MS, MS, MS, 40 * MS]);
+            self.input((0, most), id, Input::Job(number));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tests that a correct application state machine passes under faults, and that the simulator finds
 //! each kind of flaw in a faulty one.
 
-use ringleader_replica::embed::{BoxError, StateMachine};
+use ringleader_replica::embed::{BoxError, Context, Halt, StateMachine};
 use ringleader_sim::embed::{self, Coverage, Failure};
 use std::hash::{BuildHasher, RandomState};
 
@@ -11,6 +11,7 @@ enum Flaw {
     None,
     /// The machine occasionally adds a random number, which its answer does not show.
     Random,
+    RandomEvent,
     /// The machine's snapshot lacks the last amount, which no query shows.
     ForgetsField,
     /// The machine's `restore` adds to the state instead of replacing it.
@@ -27,14 +28,17 @@ struct Counter {
 }
 
 impl StateMachine for Counter {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
         let amount: u64 = str::from_utf8(command).unwrap().parse().unwrap();
         assert!(self.flaw != Flaw::Panics || self.sum < 100, "too much");
         self.sum += amount;
         if self.flaw == Flaw::Random && amount == 7 {
             self.sum += RandomState::new().hash_one(0) % 1000;
         }
-        std::mem::replace(&mut self.last, amount).to_string().into_bytes()
+        if self.flaw == Flaw::RandomEvent {
+            cx.emit(RandomState::new().hash_one(0).to_string());
+        }
+        Ok(std::mem::replace(&mut self.last, amount).to_string().into_bytes())
     }
 
     fn query(&self, _query: &[u8]) -> Vec<u8> {
@@ -86,6 +90,7 @@ fn a_seed_names_a_run() {
 fn each_flaw_is_named() {
     for (flaw, check, words) in [
         (Flaw::Random, "AGREEMENT", "the query"),
+        (Flaw::RandomEvent, "AGREEMENT", "the event"),
         (Flaw::ForgetsField, "SNAPSHOT", "the command"),
         (Flaw::KeepsOldState, "SNAPSHOT", "the query"),
         (Flaw::Panics, "FAILURE", "`apply` panicked: too much"),

@@ -1,7 +1,7 @@
 //! Typed values that the encoding cannot carry are refused, and never changed or stored.
 
 use crate::embed::{Site, assert_refused};
-use ringleader_node::embed::typed::{Encoded, Member, StateMachine};
+use ringleader_node::embed::typed::{Context, Encoded, Member, StateMachine};
 use ringleader_node::embed::{self, Error, Halt};
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -49,8 +49,9 @@ impl StateMachine for Garden {
     type Answer = Option<()>;
     type Query = Option<()>;
     type Reply = Option<()>;
+    type Event = ();
 
-    fn apply(&mut self, _index: u64, command: Command) -> Result<Option<()>, Halt> {
+    fn apply(&mut self, _: &mut Context<'_, Self>, command: Command) -> Result<Option<()>, Halt> {
         match command {
             Command::Grow(levels) => self.tree = Tree::of(levels),
             Command::Plant(tree) => self.tree = tree,
@@ -114,7 +115,7 @@ fn a_snapshot_that_was_written_without_the_limit_is_restored_on_a_small_stack() 
 
 #[test]
 fn a_some_never_arrives_as_none() {
-    let (site, words) = (Site::new(1), "would be decoded as `None`");
+    let (site, words) = (Site::new(1), "would be decoded as another value");
     site.config(0).init().unwrap();
     let member = start(&site);
     assert_refused(member.apply(&Command::Set(Some(Limit(None)))), words);
@@ -144,8 +145,9 @@ impl StateMachine for Sparse {
     type Answer = ();
     type Query = ();
     type Reply = u8;
+    type Event = ();
 
-    fn apply(&mut self, _: u64, _: Option<Self>) -> Result<(), Halt> {
+    fn apply(&mut self, _: &mut Context<'_, Self>, _: Option<Self>) -> Result<(), Halt> {
         self.commands += 1;
         Ok(())
     }
@@ -166,4 +168,56 @@ fn what_cannot_be_decoded_is_neither_proposed_nor_kept_as_a_snapshot() {
     assert_no_snapshot(&site, &member, words);
     drop(member);
     assert_eq!(start().query(&()).wait(), Ok(1));
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Host {
+    address: std::net::IpAddr,
+}
+
+/// A state and a command that only JSON can carry. It also has a field that belongs to the process.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Access {
+    #[serde(flatten)]
+    only_from: Option<Host>,
+    #[serde(skip)]
+    changes: Option<std::sync::mpsc::Sender<u64>>,
+}
+
+impl StateMachine for Access {
+    type Command = Self;
+    type Answer = ();
+    type Query = ();
+    type Reply = Option<Host>;
+    type Event = ();
+
+    fn apply(&mut self, cx: &mut Context<'_, Self>, command: Self) -> Result<(), Halt> {
+        self.only_from = command.only_from;
+        self.changes.iter().for_each(|it| it.send(cx.index()).unwrap());
+        Ok(())
+    }
+
+    fn query(&self, (): ()) -> Option<Host> {
+        self.only_from.clone()
+    }
+
+    fn restored(&mut self, previous: Self) {
+        self.changes = previous.changes;
+    }
+}
+
+#[test]
+fn a_flattened_address_and_a_local_channel_survive_a_restore() {
+    let (site, (changes, heard)) = (Site::new(1), std::sync::mpsc::channel());
+    site.config(0).init().unwrap();
+    let state = || Access { only_from: None, changes: Some(changes.clone()) };
+    let only_from = Some(Host { address: [192, 0, 2, 1].into() });
+    let member = Member::start(site.config(0), state()).unwrap();
+    member.apply(&Access { only_from: only_from.clone(), changes: None }).wait().unwrap();
+    member.take_snapshot().wait().unwrap();
+    drop(member);
+    let member = Member::start(site.config(0), state()).unwrap();
+    assert_eq!(member.query(&()).wait(), Ok(only_from));
+    member.apply(&Access::default()).wait().unwrap();
+    assert_eq!(heard.try_iter().count(), 2);
 }

@@ -12,11 +12,15 @@ fn squeezed(text: &str) -> String {
 }
 
 const COUNTER: &str = "impl/node/examples/counter.rs";
+const LOCKS: &str = "impl/node/examples/locks.rs";
 
 #[test]
 fn every_rust_block_is_part_of_a_tested_file() {
     let tested = [
         COUNTER,
+        LOCKS,
+        "impl/node/tests/node/embed/encoding.rs",
+        "impl/node/tests/node/embed/versions.rs",
         "impl/node/tests/node/embed/cluster.rs",
         "impl/node/tests/node/embed/locks.rs",
         "impl/node/tests/node/embed/on_disk.rs",
@@ -30,6 +34,10 @@ fn every_rust_block_is_part_of_a_tested_file() {
     let blocks = guide.split("```rust\n").skip(1).map(|it| it.split("```").next().unwrap());
     let blocks: Vec<_> = blocks.map(squeezed).collect();
     assert!(tested[0].ends_with(&blocks[0]) && blocks[0].starts_with("use"), "the whole counter");
+    assert!(
+        tested[1].ends_with(&blocks[1]) && blocks[1].starts_with("use"),
+        "the whole lock service"
+    );
     for block in blocks {
         assert!(tested.iter().any(|file| file.contains(&block)), "{block}");
     }
@@ -39,6 +47,11 @@ fn every_rust_block_is_part_of_a_tested_file() {
 fn the_counter_has_at_most_60_lines_of_code() {
     let is_code = |line: &&str| !line.is_empty() && !line.starts_with("//");
     assert!(read(COUNTER).lines().map(str::trim).filter(is_code).count() <= 60);
+}
+
+#[test]
+fn the_lock_service_has_at_most_100_lines() {
+    assert!(read(LOCKS).lines().count() <= 100);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use crate::embed::on_disk::redb_store::Store;
 use crate::embed::{Site, first_start, report_when, start, until};
 use ringleader_node::embed::{Config, Error, Member};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 fn copy(from: &Path, to: &Path) {
@@ -69,6 +70,7 @@ fn a_backup_founds_a_cluster_that_only_its_own_founders_and_new_members_join() {
     let calls: Vec<_> = (0..100).map(|_| member.apply("x")).collect();
     assert!(calls.into_iter().all(|it| it.wait().is_ok()));
     let index = member.backup(&path).wait().unwrap();
+    assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     crate::embed::assert_refused(
         member.backup(old.path(8).join("missing")),
         "cannot write the backup",

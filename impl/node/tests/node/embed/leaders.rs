@@ -71,3 +71,13 @@ fn a_leader_is_reported_only_once_it_has_applied_its_log() {
     let report = report_when(&site.restart(0), Report::is_leader);
     assert_eq!((report.applied, report.snapshot), (report.last_entry.1, 0));
 }
+
+#[test]
+fn the_running_voter_with_the_highest_priority_becomes_the_leader() {
+    let site = Site::new(3);
+    let start = |id| crate::embed::first_start(site.config(id).priority(id));
+    let (_zero, one) = (start(0), start(1));
+    report_when(&one, Report::is_leader);
+    let two = start(2);
+    report_when(&two, Report::is_leader);
+}

@@ -47,7 +47,34 @@ fn a_learner_follows_every_leader_until_it_is_promoted() {
     learner.remove(1000).wait().unwrap();
     report_when(&learner, |it| it.role == Role::Removed);
     assert_refused(zero.add_voter(1000, "elsewhere:1"), "has or had this id");
-    assert_eq!(learner.query("all").wait().unwrap(), b"abb");
+    assert_refused(learner.query("all"), "was removed");
+}
+
+#[test]
+fn a_process_that_was_removed_or_never_added_can_do_nothing() {
+    let site = Site::new(3);
+    let config = |id| site.config(id).timeout(Duration::ZERO);
+    let [zero, _one] = [0, 1].map(|id| site.first_start(id));
+    let removed = first_start(config(2));
+    let stranger = first_start(site.joining(64).0.timeout(Duration::ZERO));
+    zero.apply("a").wait().unwrap();
+    zero.remove(2).wait().unwrap();
+    report_when(&stranger, |it| it.connected.contains(&0));
+    let calls = [&removed, &stranger].map(|it| {
+        let reads = [it.apply("b"), it.query(""), it.query_local("")];
+        (
+            reads,
+            [it.remove(1), it.transfer_leadership(1), it.add_learner(65, "elsewhere:1")],
+            it.backup(site.path(9)),
+        )
+    });
+    assert!(stranger.query_stale("").wait().is_err());
+    for (reads, changes, backup) in calls {
+        assert!(reads.into_iter().all(|it| it.wait().is_err()) && backup.wait().is_err());
+        assert!(changes.into_iter().all(|it| it.wait().is_err()));
+    }
+    assert_eq!(zero.query("all").wait().unwrap(), b"a");
+    assert!(zero.membership().wait().unwrap().into_keys().eq([0, 1]));
 }
 
 #[test]

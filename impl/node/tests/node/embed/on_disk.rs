@@ -7,7 +7,7 @@ pub(super) mod redb_store;
 
 use crate::embed::{Site, assert_refused, first_start, report_when, start};
 use redb_store::Store;
-use ringleader_node::embed::{BoxError, Config, DiskStateMachine, Error, Member, Records};
+use ringleader_node::embed::{Batch, BoxError, Config, DiskStateMachine, Error, Member, Records};
 use ringleader_sim::embed::{Random, simulate_on_disk};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -80,8 +80,8 @@ impl DiskStateMachine for Gated {
         self.0.applied()
     }
 
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
-        self.0.apply(index, command)
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+        self.0.apply(batch)
     }
 
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {
@@ -171,8 +171,12 @@ impl DiskStateMachine for Flawed {
         self.0.applied()
     }
 
-    fn apply(&mut self, index: u64, command: &[u8]) -> Result<Vec<u8>, BoxError> {
-        self.0.apply(if self.1 == Flaw::ForgetsItsIndex { 0 } else { index }, command)
+    fn apply(&mut self, batch: Batch<'_>) -> Result<(), BoxError> {
+        let (mut batch, forgets) = (Some(batch), self.1 == Flaw::ForgetsItsIndex);
+        self.0.apply(Batch::new(&mut |apply| {
+            let index = batch.take().unwrap().run(apply)?;
+            Ok(if forgets { 0 } else { index })
+        }))
     }
 
     fn query(&self, query: &[u8]) -> Result<Vec<u8>, BoxError> {

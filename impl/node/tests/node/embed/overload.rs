@@ -2,7 +2,9 @@
 //! cluster.
 
 use crate::embed::{Site, report_when};
-use ringleader_node::embed::{BoxError, Config, Error, Member, Report, StateMachine};
+use ringleader_node::embed::{
+    BoxError, Config, Context, Error, Halt, Member, Report, StateMachine,
+};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -24,10 +26,10 @@ fn work(request: &[u8]) -> (u64, Vec<u8>) {
 }
 
 impl StateMachine for Log {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, _: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
         let (number, answer) = work(command);
         self.0.push(number);
-        answer
+        Ok(answer)
     }
 
     fn query(&self, query: &[u8]) -> Vec<u8> {

@@ -2,7 +2,9 @@
 
 use crate::embed::on_disk::redb_store::Store;
 use crate::embed::{Site, Tape, assert_refused, free_address, report_when};
-use ringleader_node::embed::typed::{Batch, DiskMember, DiskStateMachine, Member, StateMachine};
+use ringleader_node::embed::typed::{
+    Batch, Context, DiskMember, DiskStateMachine, Member, StateMachine,
+};
 use ringleader_node::embed::{self, BoxError, Config, Error, Halt, Records};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -23,18 +25,19 @@ impl StateMachine for OldQueue {
     type Answer = usize;
     type Query = ();
     type Reply = Vec<String>;
+    type Event = ();
 
-    fn apply(&mut self, _index: u64, OldCommand::Push(job): OldCommand) -> Result<usize, Halt> {
+    fn apply(
+        &mut self,
+        _: &mut Context<'_, Self>,
+        OldCommand::Push(job): OldCommand,
+    ) -> Result<usize, Halt> {
         self.jobs.push(job);
         Ok(self.jobs.len())
     }
 
     fn query(&self, (): ()) -> Vec<String> {
         self.jobs.clone()
-    }
-
-    fn digest(&self) -> Option<u64> {
-        Some(self.jobs.len() as u64)
     }
 }
 
@@ -64,8 +67,9 @@ impl StateMachine for Queue {
     type Answer = usize;
     type Query = ();
     type Reply = Vec<String>;
+    type Event = ();
 
-    fn apply(&mut self, _index: u64, command: Command) -> Result<usize, Halt> {
+    fn apply(&mut self, _: &mut Context<'_, Self>, command: Command) -> Result<usize, Halt> {
         match command {
             Command::Push(job) => self.jobs.extend((!self.is_faulty).then_some(job)),
             Command::Purge => (self.purges, self.jobs) = (self.purges + 1, Vec::new()),
@@ -84,10 +88,6 @@ impl StateMachine for Queue {
             Command::Purge => 2,
             _ => 0,
         }
-    }
-
-    fn digest(&self) -> Option<u64> {
-        Some(self.jobs.len() as u64)
     }
 }
 
@@ -126,10 +126,12 @@ fn a_new_command_waits_for_the_last_upgrade_and_rules_out_a_downgrade() {
     assert_eq!(one.apply(&push("b")).wait(), Ok(2));
     assert_eq!(two.query_local(&()).wait().unwrap(), ["a", "b"]);
 
-    // The old member stops rather than skip a command, and catches up after its upgrade.
-    while zero.apply(&Command::Careless).wait().is_err() {}
-    let halt = two.stopped().wait().unwrap_err().to_string();
-    assert!(halt.contains("cannot decode a command"), "{halt}");
+    let careless = zero.apply(&Command::Careless).wait().unwrap_err().to_string();
+    assert!(
+        careless.contains("member 2 has version 1 of the application, and cannot decode"),
+        "{careless}"
+    );
+    drop(two);
     let two = new(&site, 2);
     let member = zero;
     member.wait_for(|report| report.cluster_version >= 2).wait().unwrap();
@@ -141,7 +143,7 @@ fn a_new_command_waits_for_the_last_upgrade_and_rules_out_a_downgrade() {
 }
 
 #[test]
-fn a_member_that_has_connected_before_the_founding_never_uses_the_first_format() {
+fn the_commands_of_a_member_that_connects_before_the_founding_wait_until_it_is_added() {
     let site = initialized(2);
     let zero = new(&site, 0);
     let (config, address) = site.joining(70);
@@ -151,14 +153,10 @@ fn a_member_that_has_connected_before_the_founding_never_uses_the_first_format()
     let jobs: Vec<_> = (0..100).map(|it| it.to_string()).collect();
     let calls: Vec<_> = jobs.iter().map(|it| joiner.apply(&push(it))).collect();
     let _one = new(&site, 1);
+    zero.add_learner(70, address).wait().unwrap();
     assert!(calls.into_iter().all(|it| it.wait().is_ok()));
     assert_eq!(zero.query(&()).wait().unwrap(), jobs);
-
-    // `Purge` requires a version, which the first format cannot express, so its success shows that
-    // the joiner does not use that format.
     report_when(&zero, |it| it.cluster_version == 2);
-    assert_eq!(joiner.apply(&Command::Purge).wait(), Ok(0));
-    zero.add_learner(70, address).wait().unwrap();
     assert_eq!(joiner.apply(&Command::Purge).wait(), Ok(0));
 }
 
@@ -232,16 +230,18 @@ impl DiskStateMachine for Sum {
     type Answer = u64;
     type Query = ();
     type Reply = u64;
+    type Event = u64;
 
     fn applied(&self) -> Result<u64, BoxError> {
         Ok(self.applied)
     }
 
-    fn apply(&mut self, batch: Batch<'_, u64, u64>) -> Result<(), BoxError> {
+    fn apply(&mut self, batch: Batch<'_, Self>) -> Result<(), BoxError> {
         self.transactions += 1;
-        self.applied = batch.run(|index, amount| {
+        self.applied = batch.run(|cx, amount| {
             self.total += amount;
-            Ok(index)
+            cx.emit(&self.total);
+            Ok(cx.index())
         })?;
         Ok(())
     }
@@ -273,6 +273,7 @@ fn queued_commands_share_transactions_and_have_indexes_of_their_own() {
     assert_eq!(member.query(&()).wait(), Ok(2000));
     assert!(member.read(|it| it.transactions).wait().unwrap() < 500);
     let last = indexes[999];
+    assert_eq!(member.watch(last - 1).recv().wait(), Ok(embed::Watched::Events(last, vec![2000])));
     assert_eq!(member.take_snapshot().wait(), Ok(last));
     report_when(&member, move |it| {
         [it.applied, it.last_entry.1, it.snapshot, it.trimmed] == [last; 4]
@@ -312,10 +313,12 @@ fn the_directories_of_each_release_open_whole_and_move_on_to_batches() {
         if !is_on_disk {
             // A new member learns the final id from the others.
             let (path, founders) = (directory.path().join("70"), ["a:1", "b:1", "c:1"]);
-            let config = Config::joining("fixture", founders, 70, free_address(), path);
+            let address = free_address();
+            let config = Config::joining("fixture", founders, 70, &address, path);
             let config =
                 (0..).zip(&addresses).fold(config, |it, (id, at)| it.member_address(id, at));
             let joiner = crate::embed::first_start(config.timeout(crate::embed::TIMEOUT));
+            members[0].add_learner(70, address).wait().unwrap();
             joiner.apply("").wait().unwrap();
         }
         let last = start(2);

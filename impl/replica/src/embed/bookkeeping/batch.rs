@@ -1,24 +1,26 @@
-//! Applies the commands of a batch, spread over as many time slices as they need.
+//! Applies the entries that need the machine: commands, timers, migrations and comparisons.
 //!
-//! A batch may take seconds to apply, so the replica can pause between two commands to handle its
-//! peers' messages. A query may then see a partly applied batch. That is safe, because the state
-//! still reflects a prefix of the committed commands.
+//! A batch may take seconds to apply, so it is spread over as many [`Run`]s as it needs. A query
+//! may then see a partly applied batch. That is safe, because the state still reflects a prefix of
+//! the committed commands.
 
-use super::{Bookkeeping, MALFORMED};
-use crate::embed::application::{Application, apply_batch};
+use super::run::{Ran, Run};
+use super::timeline::TimerKey;
+use super::{Bookkeeping, Kind, MALFORMED};
+use crate::embed::context::{Context, micros_of};
 use crate::embed::encoding::{ANSWERS_BYTES_MAX, CommandId, Commands, Items, Request, Response};
 use crate::state::StateError;
 use ringleader_core::ids::LogIndex;
 use ringleader_wire::Command;
+use std::collections::VecDeque;
 
-/// How far the batch of one entry has been applied.
+/// How far one entry has been applied.
 pub(super) struct Progress {
     entry: LogIndex,
     verdict: Verdict,
-    /// The index of the next command.
-    index: u64,
-    /// The encoded size of the remaining commands, in bytes.
-    left: usize,
+    run: Run,
+    /// The timers whose commands have not been applied yet.
+    timers: VecDeque<TimerKey>,
     /// The responses so far, encoded as `Items`. `is_cut` is set once a response did not fit.
     responses: Vec<u8>,
     is_cut: bool,
@@ -27,18 +29,22 @@ pub(super) struct Progress {
 }
 
 enum Verdict {
-    /// Apply the batch's commands.
-    Apply,
+    /// Apply the commands of a batch.
+    Batch(CommandId),
+    /// Apply a single command, as the first format version has them.
+    Single(CommandId),
     /// Refuse the batch with this response, and record the response in its session.
-    Refuse(Command),
-    /// Skip the batch and return this response without recording it. The response is either
+    Refuse(CommandId, Command),
+    /// Skip the commands and return this response without recording it. The response is either
     /// recorded already or valid only for this attempt.
     Skip(Command),
+    /// The entry belongs to no session.
+    Own,
 }
 
 impl Progress {
     pub(super) fn last_index(&self) -> u64 {
-        self.index - 1
+        self.run.index - 1
     }
 
     /// Records the answer to the next command. `answer` is `None` if the machine already held the
@@ -56,97 +62,182 @@ impl Progress {
             (Some(own), Some(answer)) => own.push(answer),
             (own, _) => *own = None,
         }
-        self.index += 1;
+        self.run.index += 1;
     }
 }
 
 impl Bookkeeping {
-    /// Applies at least one command of a batch, and continues while `more` returns true. Returns
-    /// whether all of its commands have been applied.
-    pub(in crate::embed) fn advance(
+    /// Returns the next call of the machine that an entry needs, or `None` if it needs no more. The
+    /// call applies one command, and one more for each time that `more` returns true. Pass its
+    /// result to [`Bookkeeping::absorb`].
+    pub(in crate::embed) fn next_run(
         &mut self,
         entry: LogIndex,
         request: &Command,
-        machine: &mut (impl Application + ?Sized),
         more: &mut dyn FnMut() -> bool,
-    ) -> Result<bool, StateError> {
-        let Some(Request::Batch(id, commands)) = Request::decode(request.as_bytes())? else {
-            return Ok(true);
-        };
+    ) -> Result<Option<Run>, StateError> {
         if self.progress.is_none() {
-            self.progress = Some(self.begin_batch(entry, id, commands)?);
+            self.progress = self.begin(entry, request)?;
         }
-        let progress = self.progress.as_mut().expect("the batch has begun");
+        let Some(progress) = &self.progress else { return Ok(None) };
         assert_eq!(progress.entry, entry, "another entry is partly applied");
-        let mut rest = Items(&commands.items.0[commands.items.0.len() - progress.left..]);
-        while progress.index <= self.held && rest.next().is_some() {
-            progress.answer(None);
-        }
-        if !rest.0.is_empty() {
-            apply_batch(machine, |apply| {
-                for command in rest.by_ref() {
-                    progress.answer(Some(apply(progress.index, command)?));
-                    if !more() {
-                        break;
-                    }
-                }
-                Ok(progress.last_index())
-            })?;
-        }
-        progress.left = rest.0.len();
-        Ok(progress.left == 0)
+        let run = Some(&progress.run).filter(|it| !it.is_over());
+        Ok(run.map(|it| Run {
+            count: 1 + it.rest().skip(1).take_while(|_| more()).count(),
+            ..it.clone()
+        }))
     }
 
-    fn begin_batch(
+    fn begin(&mut self, entry: LogIndex, bytes: &Command) -> Result<Option<Progress>, StateError> {
+        let Some(request) = Request::decode(bytes.as_bytes())? else { return Ok(None) };
+        self.timeline.advance(Request::stamp_of(bytes.as_bytes()));
+        let mut run = Run {
+            index: entry.0 + self.facts.extra_indexes,
+            time: self.timeline.time(),
+            version: self.timeline.version,
+            has_timers: self.kind == Kind::InMemory,
+            ..Run::default()
+        };
+        let (mut timers, mut items, mut own) = (VecDeque::new(), Vec::new(), None);
+        let verdict = if let Request::Batch(id, commands) = request {
+            let verdict = self.judge(entry, id, commands, &mut run)?;
+            if matches!(verdict, Verdict::Batch(_)) {
+                (run.commands, run.left) = (bytes.clone(), commands.items.0.len());
+                own = self.bridge.is_own(id.session.caller).then(Vec::new);
+            }
+            verdict
+        } else if let Request::Apply(id, command) = request {
+            self.sessions.admit(entry.0, id, false).map_or_else(
+                || {
+                    Items::push(&mut items, &[command]);
+                    Verdict::Single(id)
+                },
+                Verdict::Skip,
+            )
+        } else if let Request::Fire(count) = request {
+            for (_, (timer, command)) in (0..count).zip(self.timeline.due()) {
+                timers.push_back(timer);
+                Items::push(&mut items, &[command]);
+            }
+            Verdict::Own
+        } else if let Request::Migrate(version) = request {
+            // The leader tries again if a member has gone back to an earlier version meanwhile.
+            drop(self.require(version, &mut run)?);
+            Verdict::Own
+        } else if request == Request::Compare {
+            // A machine that is already past this entry cannot compute the digest for it. Nor can
+            // a later release, whose state has another form until it has migrated.
+            run.wants_digest = run.index > self.held && self.bridge.version == run.version;
+            Verdict::Own
+        } else {
+            return Ok(None);
+        };
+        if !items.is_empty() {
+            (run.left, run.commands) = (items.len(), items.into());
+        }
+        let (responses, is_cut) = Default::default();
+        let mut progress = Progress { entry, verdict, run, timers, responses, is_cut, own };
+        while progress.run.index <= self.held
+            && let Some(command) = progress.run.rest().next()
+        {
+            progress.run.left -= size_of::<u32>() + command.len();
+            progress.answer(None);
+        }
+        Ok(Some(progress))
+    }
+
+    fn judge(
         &mut self,
         entry: LogIndex,
         id: CommandId,
         commands: Commands<'_>,
-    ) -> Result<Progress, StateError> {
-        let verdict = if !commands.is_well_formed() {
+        run: &mut Run,
+    ) -> Result<Verdict, StateError> {
+        Ok(if !commands.is_well_formed() {
             Verdict::Skip(MALFORMED.encode())
         } else if let Some(response) = self.sessions.admit(entry.0, id, true) {
             Verdict::Skip(response)
-        } else if let Err(why) = self.facts.require(&self.members, commands.required) {
-            Verdict::Refuse(Response::NeedsUpgrade(&why).encode())
+        } else if let Err(why) = self.require(commands.required, run)? {
+            Verdict::Refuse(id, Response::NeedsUpgrade(&why).encode())
         } else {
-            self.require_version(commands.required)?;
-            Verdict::Apply
-        };
-        let applies = matches!(verdict, Verdict::Apply);
-        let count = if applies { usize::try_from(commands.count).unwrap_or_default() } else { 0 };
-        Ok(Progress {
-            entry,
-            verdict,
-            index: entry.0 + self.facts.extra_indexes,
-            left: if applies { commands.items.0.len() } else { 0 },
-            responses: Vec::with_capacity(16 * count),
-            is_cut: false,
-            own: self.bridge.is_own(id.session.caller).then(|| Vec::with_capacity(count)),
+            Verdict::Batch(id)
         })
     }
 
-    /// Finishes a batch that has no commands left to apply, and returns its response.
-    pub(super) fn finish_batch(&mut self, id: CommandId, commands: Commands<'_>) -> Command {
-        let progress = self.progress.take().expect("the batch has begun");
-        assert_eq!(progress.left, 0, "commands of the batch are left");
-        let response = match progress.verdict {
-            Verdict::Skip(response) => response,
-            Verdict::Refuse(response) => {
-                self.sessions.record(id, response.clone());
-                response
+    /// Moves the cluster to a version of the application, unless it is there already. The inner
+    /// error names a member whose version is too low, and the outer error stops this member.
+    fn require(&mut self, version: u64, run: &mut Run) -> Result<Result<(), String>, StateError> {
+        let allowed = self.facts.require(&self.members, version);
+        if allowed.is_ok() {
+            self.require_version(version)?;
+            // Until the log has a stamp, it may be read by a library that knows no migrations.
+            if version > run.version && run.time > 0 {
+                (run.migration, run.version) = (Some(run.version + 1..=version), version);
             }
-            Verdict::Apply => {
-                let response =
-                    Response::Answers(progress.entry.0, Items(&progress.responses)).encode();
-                self.sessions.record(id, response.clone());
+        }
+        Ok(allowed)
+    }
+
+    /// Takes in the result of the call that [`Bookkeeping::next_run`] has returned.
+    pub(in crate::embed) fn absorb(&mut self, ran: Ran) {
+        let mut progress = self.progress.take().expect("the entry has begun");
+        let run = &mut progress.run;
+        (run.left, run.migration, run.wants_digest) = (ran.left, None, false);
+        self.timeline.version = run.version;
+        if let Some((digest, cost)) = ran.digest {
+            self.bridge.note_digest(run.index, digest, cost);
+        }
+        let mut commands = ran.commands;
+        // A migration shares the index of the command that causes it, and a watcher gets all events
+        // of an index at once.
+        match (ran.migration, commands.first_mut()) {
+            (Some(migration), Some((first, _))) => {
+                first.events.splice(..0, migration.events);
+                first.timers.splice(..0, migration.timers);
+            }
+            (Some(migration), None) => self.keep_effects(migration),
+            (None, _) => {}
+        }
+        for (context, answer) in commands {
+            if let Some(timer) = progress.timers.pop_front() {
+                self.timeline.remove(timer);
+            }
+            self.keep_effects(context);
+            progress.answer(Some(answer));
+        }
+        self.progress = Some(progress);
+    }
+
+    fn keep_effects(&mut self, context: Context) {
+        let index = context.index();
+        for (time, command) in context.timers {
+            self.timeline.set_timer(micros_of(time), command);
+        }
+        if !context.events.is_empty() {
+            self.bridge.feed.push(index, context.events);
+        }
+    }
+
+    /// Finishes an entry that needs no more calls of the machine, and returns its response.
+    pub(super) fn finish(&mut self) -> Command {
+        let progress = self.progress.take().expect("the entry has begun");
+        assert!(progress.run.is_over(), "work of the entry is left");
+        let mut responses = Items(&progress.responses);
+        let (id, response) = match progress.verdict {
+            Verdict::Own => return Response::Done(&[]).encode(),
+            Verdict::Skip(response) => (None, response),
+            Verdict::Refuse(id, response) => (Some(id), response),
+            Verdict::Single(id) => (Some(id), Command::new(responses.next().unwrap_or_default())),
+            Verdict::Batch(id) => {
                 if let Some(own) = progress.own {
                     self.bridge.deliver((id.number, own));
                 }
-                response
+                (Some(id), Response::Answers(progress.entry.0, responses).encode())
             }
         };
-        self.facts.extra_indexes += commands.count.saturating_sub(1);
+        if let Some(id) = id {
+            self.sessions.record(id, response.clone());
+        }
         self.evict();
         response
     }

@@ -1,5 +1,5 @@
-//! The library's own part of the replicated state: the session table, the member list and the
-//! cluster metadata in `facts`.
+//! The library's own part of the replicated state: the session table, the member list, the
+//! cluster metadata in `facts`, and the time and timers in `timeline`.
 //!
 //! This state lives in memory. A checkpoint encodes it as one *image*, together with some bytes
 //! that the adapter supplies, and writes the image to the store in chunks, one per row. The store
@@ -11,11 +11,15 @@
 
 mod batch;
 mod facts;
+mod run;
+mod timeline;
 
-use super::application::{Application, apply_batch};
+pub(super) use run::Ran;
+pub use timeline::Timeline;
+
 use super::bridge::Bridge;
 use super::encoding::{
-    CommandId, Reader, Request, Response, SECOND_VERSION, THIRD_VERSION, VERSION, Writer,
+    FOURTH_VERSION, Reader, Request, Response, SECOND_VERSION, THIRD_VERSION, VERSION, Writer,
     later_version,
 };
 use super::members::Members;
@@ -67,6 +71,7 @@ pub struct Bookkeeping {
     kind: Kind,
     sessions: Sessions,
     facts: Facts,
+    timeline: Timeline,
     pub(super) members: Members,
     pub(super) applied: LogIndex,
     pub(super) view: View,
@@ -93,15 +98,45 @@ pub(super) fn damaged() -> StateError {
     StateError::new("the snapshot is damaged")
 }
 
+fn key(number: u64) -> Vec<u8> {
+    number.to_be_bytes().to_vec()
+}
+
+/// An image without the adapter's bytes. Those may be large, so another thread can add them.
+pub(super) struct Head {
+    bytes: Vec<u8>,
+    chunk_bytes: usize,
+}
+
+impl Head {
+    /// Completes the image with the adapter's bytes and the checksum.
+    pub(super) fn image(self, rest: Vec<u8>) -> Vec<u8> {
+        let mut image = self.bytes;
+        image.extend(rest);
+        let checksum = crc32c::crc32c(&image[5..]);
+        image[1..5].copy_from_slice(&checksum.to_le_bytes());
+        image
+    }
+
+    /// Completes the image, and cuts it into rows.
+    pub(super) fn rows(self, rest: Vec<u8>) -> Vec<Change> {
+        let put =
+            |(number, chunk): (u64, &[u8])| Change::Put { key: key(number), value: chunk.into() };
+        let chunk_bytes = self.chunk_bytes;
+        (0..).zip(self.image(rest).chunks(chunk_bytes)).map(put).collect()
+    }
+}
+
 impl Bookkeeping {
     /// Creates the initial state, with no entry applied.
     pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
         let (sessions, facts, members, applied, chunks) = Default::default();
-        let (held, progress, checkpoints) = Default::default();
+        let (timeline, held, progress, checkpoints) = Default::default();
         Self {
             kind,
             sessions,
             facts,
+            timeline,
             members,
             applied,
             view,
@@ -116,7 +151,8 @@ impl Bookkeeping {
 
     /// Treats the state of a backup as the result of the first entry, so that the indexes of new
     /// commands continue after the backup's `index`.
-    pub(super) fn begin_after(&mut self, index: u64, required: u64) {
+    pub(super) fn begin_after(&mut self, index: u64, required: u64, timeline: Timeline) {
+        self.timeline = timeline;
         (self.applied, self.facts.extra_indexes, self.facts.required) =
             (LogIndex(1), index, required);
     }
@@ -139,6 +175,12 @@ impl Bookkeeping {
         self.facts.required
     }
 
+    /// Returns the replicated time, timers and version.
+    #[must_use]
+    pub fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
     /// Returns an upper bound on the index of the last command that the machine holds. A machine on
     /// disk may be ahead of this `Bookkeeping`, and after a snapshot even ahead of the log.
     #[must_use]
@@ -157,32 +199,35 @@ impl Bookkeeping {
             return before.map_or(entry.0, |(saved, index)| index + (entry.0 - saved.0));
         }
         let unapplied = self.applied.max(raft.log().released()).0 + 1..=entry.0;
-        let extra = unapplied.map(|at| match raft.log().payload(LogIndex(at)) {
-            Some(Payload::Command(request)) => Request::extra_indexes(request.as_bytes()),
-            Some(Payload::NoOp | Payload::Members(_)) | None => 0,
-        });
-        entry.0 + self.facts.extra_indexes + extra.sum::<u64>()
+        let add = |extra, at| match raft.log().payload(at) {
+            Some(Payload::Command(request)) => {
+                Request::extra_indexes(request.as_bytes(), at, extra)
+            }
+            Some(Payload::NoOp | Payload::Members(_)) | None => extra,
+        };
+        entry.0 + unapplied.map(LogIndex).fold(self.facts.extra_indexes, add)
     }
 
-    /// Applies an entry. For a batch, applies the commands that [`Bookkeeping::advance`] has not yet
-    /// applied.
+    /// Ends an entry for which [`Bookkeeping::next_run`] has returned `None`, and returns its
+    /// response.
     pub(super) fn apply(
         &mut self,
         entry: LogIndex,
         request: &Command,
-        machine: &mut (impl Application + ?Sized),
     ) -> Result<Command, StateError> {
         assert!(entry > self.applied, "entry {} is applied again", entry.0);
         let respond = |result: Result<(), &str>| {
             result.map_or_else(Response::Refused, |()| Response::Done(&[])).encode()
         };
-        let index = entry.0 + self.facts.extra_indexes;
         let response = match Request::decode(request.as_bytes())? {
-            Some(Request::Apply(id, command)) => self.apply_one(entry, id, command, machine)?,
-            Some(Request::Batch(id, commands)) => {
-                self.advance(entry, request, machine, &mut || true)?;
-                self.finish_batch(id, commands)
-            }
+            Some(
+                Request::Apply(..)
+                | Request::Batch(..)
+                | Request::Fire(_)
+                | Request::Migrate(_)
+                | Request::Compare,
+            ) => self.finish(),
+            Some(Request::Leap(_)) => respond(Ok(())),
             Some(Request::Register(id, address)) => respond(self.members.register(id, address)),
             Some(Request::Retire(id)) => respond(self.members.retire(id)),
             Some(Request::Edit(edit)) => respond(self.members.edit(entry, edit)),
@@ -197,47 +242,18 @@ impl Bookkeeping {
                 self.facts.announce(&self.members, node, version);
                 respond(Ok(()))
             }
-            Some(Request::Compare) => {
-                // A machine that is already past this entry cannot compute the digest for it. A
-                // machine whose `digest` fails only misses this comparison.
-                if index > self.held
-                    && let Ok(Some(digest)) = machine.digest()
-                {
-                    self.bridge.note_digest(index, digest);
-                }
-                respond(Ok(()))
-            }
-            Some(Request::Query(_) | Request::Members | Request::Table | Request::Applied)
+            Some(
+                Request::Query(_)
+                | Request::Members
+                | Request::Table
+                | Request::Applied
+                | Request::ReadIndex,
+            )
             | None => MALFORMED.encode(),
         };
+        self.facts.extra_indexes =
+            Request::extra_indexes(request.as_bytes(), entry, self.facts.extra_indexes);
         self.applied = entry;
-        Ok(response)
-    }
-
-    /// Applies a request with a single command, as used by the first format version.
-    fn apply_one(
-        &mut self,
-        entry: LogIndex,
-        id: CommandId,
-        command: &[u8],
-        machine: &mut (impl Application + ?Sized),
-    ) -> Result<Command, StateError> {
-        let index = entry.0 + self.facts.extra_indexes;
-        let response = if let Some(known) = self.sessions.admit(entry.0, id, false) {
-            known
-        } else {
-            let mut answer = None;
-            if index > self.held {
-                apply_batch(machine, |apply| {
-                    answer = Some(apply(index, command)?);
-                    Ok(index)
-                })?;
-            }
-            let response = answer.as_deref().map_or(Response::Lost, Response::of_answer).encode();
-            self.sessions.record(id, response.clone());
-            response
-        };
-        self.evict();
         Ok(response)
     }
 
@@ -271,11 +287,13 @@ impl Bookkeeping {
         }
     }
 
-    /// Encodes the image: the format version, a checksum of all that follows, the members, the
-    /// `Facts`, the sessions and the adapter's bytes (`rest`).
-    pub(super) fn image(&self, rest: &[u8]) -> Vec<u8> {
+    /// Begins an image: the format version, room for a checksum, the members, the `Facts`, the
+    /// `Timeline` and the sessions.
+    pub(super) fn head(&self) -> Head {
         assert!(!self.is_within_batch(), "an image holds whole entries");
-        let version = if self.facts != Facts::default() {
+        let version = if !self.timeline.is_unused() {
+            FOURTH_VERSION
+        } else if self.facts != Facts::default() {
             THIRD_VERSION
         } else if self.kind == Kind::OnDisk || self.members.table().is_some() {
             SECOND_VERSION
@@ -288,14 +306,14 @@ impl Bookkeeping {
         } else {
             image.u8(self.kind as u8).bytes(&self.members.encode_with_table());
         }
-        if version == THIRD_VERSION {
+        if version >= THIRD_VERSION {
             self.facts.encode(&mut image);
         }
+        if version >= FOURTH_VERSION {
+            self.timeline.encode(&mut image);
+        }
         self.sessions.encode(&mut image);
-        image.rest(rest);
-        let checksum = crc32c::crc32c(&image.0[5..]);
-        image.0[1..5].copy_from_slice(&checksum.to_le_bytes());
-        image.0
+        Head { bytes: image.0, chunk_bytes: self.limits.chunk_bytes }
     }
 
     /// Loads the members, the `Facts` and the sessions from an image, and returns the adapter's
@@ -303,7 +321,7 @@ impl Bookkeeping {
     pub(super) fn restore<'a>(&mut self, image: &'a [u8]) -> Result<&'a [u8], StateError> {
         let (&[version, checksum @ ..], body) =
             image.split_first_chunk::<5>().ok_or_else(damaged)?;
-        if !(VERSION..=THIRD_VERSION).contains(&version) {
+        if !(VERSION..=FOURTH_VERSION).contains(&version) {
             return Err(later_version("snapshot", version));
         }
         if crc32c::crc32c(body) != u32::from_le_bytes(checksum) {
@@ -323,10 +341,15 @@ impl Bookkeeping {
         }
         let decode = if version == VERSION { Members::decode } else { Members::decode_with_table };
         self.members = body.bytes().and_then(decode).ok_or_else(damaged)?;
-        self.facts = if version == THIRD_VERSION {
+        self.facts = if version >= THIRD_VERSION {
             Facts::decode(&mut body).ok_or_else(damaged)?
         } else {
             Facts::default()
+        };
+        self.timeline = if version >= FOURTH_VERSION {
+            Timeline::decode(&mut body).ok_or_else(damaged)?
+        } else {
+            Timeline::default()
         };
         self.require_version(self.facts.required)?;
         self.sessions = Sessions::decode(&mut body).ok_or_else(damaged)?;
@@ -339,7 +362,7 @@ impl Bookkeeping {
         let own = self.bridge.version;
         if own < required {
             return Err(StateError::new(format!(
-                "the cluster has applied a command that needs version {required} of the application, and this member \
+                "the cluster has moved on, and needs version {required} of the application, but this member \
                  runs version {own}; upgrade it"
             )));
         }
@@ -365,28 +388,18 @@ impl Bookkeeping {
         self.applied.0 > self.view.applied()
     }
 
-    /// Replaces the image in the view with an image of the current state.
-    pub(super) fn save(&mut self, rest: Vec<u8>) -> Result<(), StateError> {
-        let key = |number: u64| number.to_be_bytes().to_vec();
-        let put =
-            |(number, chunk): (u64, &[u8])| Change::Put { key: key(number), value: chunk.into() };
-        let image = self.image(&{ rest });
-        let mut changes: Vec<_> =
-            (0..).zip(image.chunks(self.limits.chunk_bytes)).map(put).collect();
-        drop(image);
+    /// Replaces the image in the view with the rows of an image of the current state.
+    pub(super) fn save(&mut self, mut changes: Vec<Change>) -> Result<(), StateError> {
         self.note_checkpoint();
         let before = std::mem::replace(&mut self.chunks, changes.len() as u64);
         changes.extend((self.chunks..before).map(|number| Change::Delete { key: key(number) }));
         self.view.apply(self.applied.0, &changes).map_err(failed)
     }
 
-    /// Restores the state from the image in the view, and passes the adapter's bytes to `take`.
-    /// Blocks on the disk, because no entry can be applied and no read answered until the image is
-    /// loaded.
-    pub(super) fn load<T>(
-        &mut self,
-        take: impl FnOnce(&[u8]) -> Result<T, StateError>,
-    ) -> Result<T, StateError> {
+    /// Restores the state from the image in the view. Returns the image, and the offset of the
+    /// adapter's bytes in it. Blocks on the disk, because no entry can be applied and no read
+    /// answered until the image is loaded.
+    pub(super) fn load(&mut self) -> Result<(Vec<u8>, usize), StateError> {
         let (mut image, mut chunks) = (Vec::new(), 0_u64);
         let read =
             |number: u64| self.view.store().blocking(|| self.view.get(&number.to_be_bytes()));
@@ -395,9 +408,10 @@ impl Bookkeeping {
             chunks += 1;
         }
         (self.chunks, self.applied) = (chunks, LogIndex(self.view.applied()));
-        let rest = self.restore(&image)?;
+        let start = image.len() - self.restore(&image)?.len();
         self.note_checkpoint();
-        take(rest)
+        self.bridge.feed.skip_to(self.held());
+        Ok((image, start))
     }
 
     /// Returns the last durable image as a snapshot that can be sent in parts.

@@ -10,22 +10,21 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `workers` | jobs on the driver's other threads |
 //! | `sender` | the parts of a snapshot |
 //! | `spool` | the file in which a receiver collects those parts |
 
 mod sender;
 mod spool;
-mod workers;
 
 pub(super) use spool::restore_all;
-pub use workers::{Job, Workers};
 
-use super::application::{Application, EmbeddedState, Place};
-use super::bookkeeping::{Bookkeeping, Kind, Limits, damaged, failed};
+use super::application::{Application, EmbeddedState, advance};
+use super::bookkeeping::{Bookkeeping, Kind, Limits, Ran, damaged, failed};
 use super::bridge::Bridge;
-use super::encoding::Reader;
+use super::encoding::{Reader, Request};
+use super::keeper::{Errand, Keeper, Place};
 use super::machine::{DiskStateMachine, attempted};
+use super::workers::Workers;
 use crate::host::States;
 use crate::state::{ReplicatedState, Staging, StateError};
 use ringleader_core::group::{Group, Membership};
@@ -40,29 +39,24 @@ use spool::Spool;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
-use workers::Running;
 
 /// The key of the store record that holds the last command index of the latest snapshot that this
 /// member restored.
 const RESTORED: &[u8] = b"er";
 
-type Machine = Box<dyn DiskStateMachine>;
-
-/// The task of a background job that has taken the machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Errand {
-    Sync,
-    /// The job restores the snapshot that ends at this entry.
-    Restore(LogIndex),
+/// The result of an errand.
+enum Done {
+    Ran(Ran),
+    /// The machine has synced the commands up to this index.
+    Synced(u64),
+    /// The machine has restored the snapshot that ends at this entry, and has this applied index.
+    Restored(LogIndex, u64),
 }
 
 /// A [`DiskStateMachine`] as the state of a replica.
 pub struct OnDisk {
     bookkeeping: Bookkeeping,
-    machine: Place<dyn DiskStateMachine>,
-    /// The background job that currently has the machine, if any. The job returns the machine and
-    /// its applied index.
-    away: Option<(Errand, Running<(Machine, u64)>)>,
+    keeper: Keeper<dyn DiskStateMachine, Done>,
     /// Whether a requested checkpoint is waiting for the machine to come back, or for the end of a
     /// batch.
     owes_checkpoint: bool,
@@ -76,7 +70,6 @@ pub struct OnDisk {
     /// The id of the last transfer that this member sent. The ids start at a random number.
     last_transfer: Cell<u64>,
     spool: Spool,
-    workers: Workers,
 }
 
 impl OnDisk {
@@ -94,16 +87,15 @@ impl OnDisk {
             let mut state = Self {
                 spool: Spool::new(Arc::clone(&disk), workers.clone()),
                 bookkeeping: Bookkeeping::new(Kind::OnDisk, view, limits, Rc::clone(&bridge)),
-                machine: machine.clone(),
-                away: None,
+                keeper: Keeper::new(machine.clone(), workers.clone()),
                 owes_checkpoint: false,
                 synced: 0,
                 restored: None,
                 receiving: None,
                 last_transfer: Cell::new(seed),
-                workers: workers.clone(),
             };
             state.bookkeeping.held = machine.with(|it| attempted("applied", || it.applied()))?;
+            bridge.feed.skip_to(state.bookkeeping.held);
             if state.bookkeeping.view.applied() > 0 {
                 state.load()?;
             }
@@ -124,60 +116,43 @@ impl OnDisk {
     }
 
     fn begin_owed_checkpoint(&mut self) {
-        if self.owes_checkpoint && !self.machine.is_empty() && !self.bookkeeping.is_within_batch() {
+        if self.owes_checkpoint && self.keeper.is_home() && !self.bookkeeping.is_within_batch() {
             self.owes_checkpoint = false;
             if self.bookkeeping.has_changed() {
                 self.spool.discard(self.bookkeeping.applied);
-                self.send_away(Errand::Sync, |_| Ok(()));
+                self.keeper.send(Errand::Storage, |machine| sync(machine).map(Done::Synced));
             }
         }
     }
 
     fn load(&mut self) -> Result<(), StateError> {
-        self.synced = self.bookkeeping.load(|rest| Reader(rest).u64().ok_or_else(damaged))?;
+        let (image, start) = self.bookkeeping.load()?;
+        self.synced = Reader(&image[start..]).u64().ok_or_else(damaged)?;
         Ok(())
-    }
-
-    /// Hands the machine to a background job, which runs `work` and then syncs the machine.
-    fn send_away(
-        &mut self,
-        errand: Errand,
-        work: impl FnOnce(&mut Machine) -> Result<(), StateError> + Send + 'static,
-    ) {
-        let mut machine = self.machine.take().expect("one job has the machine at a time");
-        let job = move || {
-            work(&mut machine)?;
-            let applied = sync(&mut *machine)?;
-            Ok((machine, applied))
-        };
-        self.away = Some((errand, self.workers.spawn(job)));
     }
 
     /// Takes the machine back if its background job has ended. If `waits` is set, blocks until the
     /// job ends.
     fn take_back(&mut self, waits: bool) -> Result<(), StateError> {
-        let Some((errand, running)) = &self.away else { return Ok(()) };
-        let ended = if waits { running.wait().map(Some) } else { running.poll() };
-        let (errand, Some((machine, applied))) = (*errand, ended?) else { return Ok(()) };
-        self.machine.put_back(machine);
-        self.away = None;
-        match errand {
-            Errand::Sync => {
+        match self.keeper.take_back(waits)? {
+            Some(Done::Ran(ran)) => self.bookkeeping.absorb(ran),
+            Some(Done::Synced(applied)) => {
                 self.save(applied)?;
-                self.bookkeeping.view.begin_checkpoint().map_err(failed)
+                self.bookkeeping.view.begin_checkpoint().map_err(failed)?;
             }
-            Errand::Restore(upto) => {
+            Some(Done::Restored(upto, applied)) => {
                 (self.bookkeeping.held, self.restored) = (applied, Some(upto));
                 self.bookkeeping.view.store().set_record(RESTORED, Some(&applied.to_le_bytes()));
-                Ok(())
             }
+            None => {}
         }
+        Ok(())
     }
 
     /// Saves the `Bookkeeping`. The machine must already have synced the commands up to `synced`.
     fn save(&mut self, synced: u64) -> Result<(), StateError> {
         self.synced = synced;
-        self.bookkeeping.save(synced.to_le_bytes().to_vec())
+        self.bookkeeping.save(self.bookkeeping.head().rows(synced.to_le_bytes().to_vec()))
     }
 }
 
@@ -199,7 +174,7 @@ impl EmbeddedState for OnDisk {
     type Machine = dyn DiskStateMachine;
 
     fn place(&self) -> &Place<dyn DiskStateMachine> {
-        &self.machine
+        &self.keeper.place
     }
 
     fn bookkeeping(&self) -> &Bookkeeping {
@@ -232,9 +207,7 @@ impl machine::StateMachine for OnDisk {
     type Answer = Result<Command, StateError>;
 
     fn apply(&mut self, index: LogIndex, request: &Command) -> Self::Answer {
-        self.take_back(false)?;
-        let response =
-            self.machine.with(|machine| self.bookkeeping.apply(index, request, machine))?;
+        let response = self.bookkeeping.apply(index, request)?;
         self.begin_owed_checkpoint();
         Ok(response)
     }
@@ -250,7 +223,11 @@ impl ReplicatedState for OnDisk {
         more: &mut dyn FnMut() -> bool,
     ) -> Result<bool, StateError> {
         self.take_back(false)?;
-        self.machine.with(|machine| self.bookkeeping.advance(index, request, machine, more))
+        advance((&mut self.bookkeeping, &mut self.keeper), (index, request), more, Done::Ran)
+    }
+
+    fn answer_by_index(query: &Command, index: LogIndex) -> Option<Command> {
+        Request::answer_by_index(query, index)
     }
 
     fn set_members(&mut self, members: Membership) {
@@ -259,7 +236,7 @@ impl ReplicatedState for OnDisk {
 
     fn read(&self, request: &Command) -> Result<Command, StateError> {
         self.bookkeeping
-            .read(request, |query| self.machine.with(|it| Application::query(it, query)))
+            .read(request, |query| self.keeper.place.with(|it| Application::query(it, query)))
     }
 
     fn applied(&self) -> LogIndex {
@@ -269,7 +246,7 @@ impl ReplicatedState for OnDisk {
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
         // No command is applied during a sync, so a sync that is already running covers this
         // checkpoint too.
-        self.owes_checkpoint = self.away.is_none();
+        self.owes_checkpoint = !self.keeper.is_storing();
         self.begin_owed_checkpoint();
         Ok(())
     }
@@ -277,6 +254,7 @@ impl ReplicatedState for OnDisk {
     fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
         self.take_back(false)?;
         self.begin_owed_checkpoint();
+        self.keeper.admit_visits();
         self.spool.advance()?;
         self.bookkeeping.view.checkpointed().map(LogIndex).map_err(failed)
     }
@@ -284,10 +262,10 @@ impl ReplicatedState for OnDisk {
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.take_back(true)?;
         if self.bookkeeping.has_changed()
-            && !self.machine.is_empty()
+            && self.keeper.is_home()
             && !self.bookkeeping.is_within_batch()
         {
-            let synced = self.machine.with(sync)?;
+            let synced = self.keeper.place.with(sync)?;
             self.save(synced)?;
         }
         self.bookkeeping.view.checkpoint().map(drop).map_err(failed)
@@ -297,19 +275,19 @@ impl ReplicatedState for OnDisk {
         self.last_transfer.update(|it| it.wrapping_add(1));
         let source = (
             self.bookkeeping.snapshot()?,
-            self.machine.clone(),
+            self.keeper.place.clone(),
             Rc::clone(&self.bookkeeping.bridge),
         );
         Ok(Sender::new(
             self.last_transfer.get(),
             source,
             self.bookkeeping.limits.chunk_bytes,
-            self.workers.clone(),
+            self.keeper.workers.clone(),
         ))
     }
 
     fn can_lead(&self) -> bool {
-        self.away.is_none()
+        !self.keeper.is_storing()
     }
 
     fn has_room_for_part(&self) -> bool {
@@ -344,10 +322,11 @@ impl ReplicatedState for OnDisk {
         self.take_back(false)?;
         self.owes_checkpoint = false;
         if self.restored != Some(upto) {
-            if !self.machine.is_empty() {
+            if self.keeper.is_home() {
                 let snapshot = self.spool.finished(upto);
-                self.send_away(Errand::Restore(upto), move |machine| {
-                    snapshot.restore(&mut **machine)
+                self.keeper.send(Errand::Storage, move |machine| {
+                    snapshot.restore(machine)?;
+                    Ok(Done::Restored(upto, sync(machine)?))
                 });
             }
             return Err(StateError::pending());

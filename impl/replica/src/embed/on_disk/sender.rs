@@ -4,11 +4,12 @@
 //! of the `Bookkeeping` come first. The contents of the remaining parts form one stream: the machine's
 //! applied index, then each record prefixed with its length, then [`END`].
 
-use super::workers::{Running, Workers};
-use crate::embed::application::{Application, Place};
+use crate::embed::application::Application;
 use crate::embed::bridge::Bridge;
 use crate::embed::encoding::Writer;
+use crate::embed::keeper::Place;
 use crate::embed::machine::{DiskStateMachine, Records, attempted};
+use crate::embed::workers::{Running, Workers};
 use crate::state::{SentState, StateError, StateSnapshot};
 use ringleader_storage::store::ViewSnapshot;
 use ringleader_wire::Command;
@@ -85,12 +86,19 @@ impl Sender {
         // Open the records only after the image is sent, so that a receiver that never answers does
         // not keep a read transaction open.
         let Some(filling) = &self.filling else {
-            let (applied, records) = self.machine.with(|it| it.records())?;
-            let unsent = Writer(applied.unwrap_or_default().to_le_bytes().to_vec());
-            self.fill(Stream { records: Some(records), unsent });
+            let opening = self.machine.visit(&self.workers, |machine| {
+                let (applied, records) = machine.records()?;
+                let unsent = Writer(applied.unwrap_or_default().to_le_bytes().to_vec());
+                Ok(Stream { records: Some(records), unsent })
+            });
+            self.filling = Some(opening);
             return Err(StateError::pending());
         };
         let mut stream = filling.poll()?.ok_or_else(StateError::pending)?;
+        if stream.unsent.0.len() < self.part_bytes && stream.records.is_some() {
+            self.fill(stream);
+            return Err(StateError::pending());
+        }
         let length = stream.unsent.0.len().min(self.part_bytes);
         let part = self.part(RECORDS_PART, &stream.unsent.0[..length]);
         stream.unsent.0.drain(..length);

@@ -5,8 +5,8 @@
 //! complete and durable, it is renamed to include the snapshot's index.
 
 use super::sender::END;
-use super::workers::{Running, Workers};
 use crate::embed::machine::{BoxError, DiskStateMachine, attempted};
+use crate::embed::workers::{Running, Workers};
 use crate::state::StateError;
 use ringleader_core::ids::LogIndex;
 use ringleader_storage::disk::{Disk, DiskFile};
@@ -294,7 +294,7 @@ mod tests {
             Ok(self.restored.0)
         }
 
-        fn apply(&mut self, _: u64, _: &[u8]) -> Result<Vec<u8>, BoxError> {
+        fn apply(&mut self, _: crate::embed::Batch<'_>) -> Result<(), BoxError> {
             unreachable!()
         }
 

@@ -4,7 +4,8 @@
 use super::*;
 use crate::embed::bookkeeping::MALFORMED;
 use crate::embed::{
-    Amendment, BoxError, Call, Caller, Items, NEEDS_TABLE, Request, Response, TableEdit,
+    Amendment, BoxError, Call, Caller, Context, Halt, Items, NEEDS_TABLE, Request, Response,
+    TableEdit, Watched,
 };
 use machine::StateMachine as _;
 use ringleader_core::ids::ReplicaId;
@@ -13,15 +14,29 @@ use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Edit;
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::StoreOptions;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::{Duration, UNIX_EPOCH};
 
-/// A machine that appends each command to a text, and answers with the whole text.
+/// A machine that appends each command to a text, and answers with the whole text. The command
+/// `@` sets a timer for `!` in ten microseconds, and `!` emits the time.
 struct Text(Vec<u8>);
 
 impl StateMachine for Text {
-    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
+        match command {
+            b"@" => cx.wake_at(cx.now() + Duration::from_micros(10), "!")?,
+            b"!" => cx.emit(cx.now().duration_since(UNIX_EPOCH).unwrap().as_micros().to_string()),
+            _ => {}
+        }
         self.0.extend(command);
-        self.0.clone()
+        Ok(self.0.clone())
+    }
+
+    fn migrate(&mut self, _: &mut Context, versions: RangeInclusive<u64>) -> Result<(), Halt> {
+        self.0.extend(format!("{versions:?}").bytes());
+        Ok(())
     }
 
     fn digest(&self) -> Option<u64> {
@@ -48,9 +63,14 @@ const LIMITS: Limits = Limits { sessions: 2, answer_bytes: 300, chunk_bytes: 16 
 const OWN: u64 = 7;
 
 fn open(store: &Store, version: u64) -> Result<Embedded<Text>, StateError> {
-    let bridge = Rc::new(Bridge::new(version, OWN, || ()));
+    let bridge = Rc::new(Bridge::new(version, Arc::default(), OWN, || ()));
     let bookkeeping = Bookkeeping::new(Kind::InMemory, store.view(0), LIMITS, bridge);
-    Embedded::open(Place::new(Box::new(InMemory(Text(Vec::new())))), bookkeeping, Rc::default())
+    with_text(Vec::new(), bookkeeping)
+}
+
+fn with_text(text: Vec<u8>, bookkeeping: Bookkeeping) -> Result<Embedded<Text>, StateError> {
+    let place = Place::new(Box::new(InMemory(Text(text))));
+    Embedded::open(Keeper::new(place, Workers::new(|job| job())), bookkeeping, Rc::default())
 }
 
 fn empty() -> Embedded<Text> {
@@ -66,7 +86,15 @@ fn empty_of_version(version: u64) -> Embedded<Text> {
 }
 
 fn write(state: &mut Embedded<Text>, request: &Command) -> Command {
-    state.apply(state.applied().next(), request).unwrap()
+    try_write(state, request).unwrap()
+}
+
+/// Applies the next entry as a replica does.
+fn try_write(state: &mut Embedded<Text>, request: &Command) -> Result<Command, StateError> {
+    let entry = state.applied().next();
+    while crate::state::unless_pending(state.advance(entry, request, &mut || true))? != Some(true) {
+    }
+    state.apply(entry, request)
 }
 
 /// Checkpoints the state, and returns it as a restart would find it.
@@ -78,15 +106,15 @@ fn restarted(mut state: Embedded<Text>) -> Embedded<Text> {
 
 impl Embedded<Text> {
     fn text(&self) -> Vec<u8> {
-        self.machine.with(|it| Ok(it.0.0.clone())).unwrap()
+        self.keeper.place.with(|it| Ok(it.0.0.clone())).unwrap()
     }
 
     fn set_text(&self, text: Vec<u8>) {
-        self.machine.put_back(Box::new(InMemory(Text(text))));
+        self.keeper.place.put_back(Box::new(InMemory(Text(text))));
     }
 
     fn image(&self) -> Vec<u8> {
-        self.bookkeeping.image(&self.text())
+        self.bookkeeping.head().image(self.text())
     }
 
     fn restore(&mut self, image: &[u8]) -> Result<(), StateError> {
@@ -153,15 +181,14 @@ fn members_on_disk_accept_the_same_commands_whichever_answers_they_hold() {
     let accepted = [0, u64::MAX].map(|held| {
         let mut bookkeeping =
             Bookkeeping::new(Kind::OnDisk, store.new_view(), LIMITS, Rc::default());
-        let (mut machine, mut accepted) = (InMemory(Text(vec![0; 500])), Vec::new());
         bookkeeping.held = held;
+        let (mut state, mut accepted) = (with_text(vec![0; 500], bookkeeping).unwrap(), Vec::new());
         for at in [1, 2, 3, 0, 5, 6, 7, 8, 4, 8] {
-            let response =
-                bookkeeping.apply(bookkeeping.applied.next(), &calls[at].1, &mut machine).unwrap();
+            let response = write(&mut state, &calls[at].1);
             if !matches!(Response::decode(&response), Some(Response::Expired(_))) {
                 accepted.push(at);
             }
-            assert!(bookkeeping.image(&[]).len() < 4 * LIMITS.answer_bytes);
+            assert!(state.bookkeeping.head().image(Vec::new()).len() < 4 * LIMITS.answer_bytes);
         }
         accepted
     });
@@ -259,7 +286,7 @@ fn version_2_keeps_its_bytes() {
         LIMITS,
         Rc::default(),
     );
-    found.push(on_disk.image(&7_u64.to_le_bytes()));
+    found.push(on_disk.head().image(7_u64.to_le_bytes().into()));
     assert_eq!(found, lines_of(include_str!("../fixture-v2.hex")));
     let mut restored = empty();
     restored.restore(&state.image()).unwrap();
@@ -279,7 +306,7 @@ fn damage_and_later_versions_are_refused() {
         assert!(state.restore(&image[..at]).is_err());
     }
     assert_eq!(write(&mut state, &Command::new(*b"junk")), MALFORMED.encode());
-    assert!(state.apply(LogIndex(2), &Command::new([b'E', 4, 0])).is_err());
+    assert!(try_write(&mut state, &Command::new([b'E', 5, 0])).is_err());
 }
 
 fn batch(caller: &mut Caller, required: u64, commands: &[&[u8]]) -> (Call, Command) {
@@ -325,15 +352,16 @@ fn a_checkpoint_waits_for_the_end_of_a_batch_that_is_applied_in_slices() {
     write(&mut state, &Request::Compare.encode());
     let request = batch(&mut Caller::new(OWN), 0, &[b"a", b"b", b"c"]).1;
     for text in [&b"a"[..], b"ab"] {
-        assert!(!state.advance(entry, &request, &mut || false).unwrap());
+        assert!(state.advance(entry, &request, &mut || false).unwrap_err().is_pending());
         state.begin_checkpoint().unwrap();
+        state.checkpointed().unwrap();
         assert_eq!((state.text(), state.view().applied()), (text.to_vec(), 0));
     }
-    let lent = state.machine.take().unwrap();
+    let lent = state.keeper.place.take(Errand::Call).unwrap();
     assert!(state.advance(entry, &request, &mut || false).unwrap_err().is_pending());
-    state.machine.put_back(lent);
-    assert!(state.advance(entry, &request, &mut || false).unwrap());
+    state.keeper.place.put_back(lent);
     let response = write(&mut state, &request);
+    state.checkpointed().unwrap();
     assert_eq!(state.view().applied(), entry.0);
     assert_eq!(state.bookkeeping.bridge.take_answers(), [(1, answers(&response))]);
     assert_eq!(restarted(state).text(), b"abc");
@@ -367,7 +395,7 @@ fn a_command_waits_for_the_version_of_every_member_and_then_stops_an_older_one()
     caller.end(call);
     let accepted = batch(&mut caller, 2, &[b"b"]).1;
     assert_eq!(answers(&write(&mut new, &accepted)), [b"b"]);
-    let halt = old.apply(old.applied().next(), &accepted).unwrap_err().to_string();
+    let halt = try_write(&mut old, &accepted).unwrap_err().to_string();
     assert!(halt.contains("needs version 2") && old.text().is_empty(), "{halt}");
 
     write(&mut new, &announce(1, 1));
@@ -409,9 +437,78 @@ fn version_3_keeps_its_bytes() {
     }
     found.push(state.image());
     assert_eq!(found, lines_of(include_str!("../fixture-v3.hex")));
-    assert_eq!(state.bookkeeping.bridge.digests(), [(6, 3)]);
     let mut restored = empty();
     restored.restore(&state.image()).unwrap();
     assert_eq!((restored.image(), restored.bookkeeping.cluster()), (state.image(), Some([9; 16])));
     assert_eq!(restored.members().added()[&added], "b:2");
+}
+
+fn write_at(state: &mut Embedded<Text>, time: u64, request: &Command) -> Command {
+    write(state, &Request::stamped(request, time))
+}
+
+#[test]
+fn a_timer_fires_once_and_not_early_by_a_time_that_never_goes_back() {
+    let (mut state, mut caller, fire) = (empty(), Caller::new(1), Request::Fire(3).encode());
+    write_at(&mut state, 100, &batch(&mut caller, 0, &[b"@"]).1);
+    write_at(&mut state, 50, &batch(&mut caller, 0, &[b"@"]).1);
+    write_at(&mut state, 109, &fire);
+    assert_eq!(state.text(), b"@@");
+    let mut state = restarted(state);
+    for time in [110, 120] {
+        write_at(&mut state, time, &fire);
+    }
+    assert_eq!(state.text(), b"@@!!");
+    let after = |index| state.bookkeeping.bridge.feed.poll(0, index, Waker::noop());
+    assert_eq!(after(0), Poll::Ready(Some(Watched::Skipped(5))));
+    for index in [6, 7] {
+        assert_eq!(
+            after(index - 1),
+            Poll::Ready(Some(Watched::Events(index, vec![b"110".into()])))
+        );
+    }
+    assert_eq!(after(7), Poll::Pending);
+}
+
+#[test]
+fn the_state_migrates_once_before_the_first_command_that_needs_it_and_only_then_is_compared() {
+    let (mut state, migrate) = (empty(), Request::Migrate(2).encode());
+    for node in [0, 1] {
+        write_at(&mut state, 1, &migrate);
+        write_at(&mut state, 1, &Request::Announce(NodeId(node), 2).encode());
+    }
+    write_at(&mut state, 1, &Request::Compare.encode());
+    write_at(&mut state, 1, &batch(&mut Caller::new(1), 2, &[b"a"]).1);
+    write_at(&mut state, 1, &Request::Compare.encode());
+    assert_eq!(state.bookkeeping.bridge.digests(), [(7, 6)]);
+    let mut state = restarted(state);
+    write_at(&mut state, 1, &migrate);
+    assert_eq!(state.text(), b"1..=2a");
+}
+
+#[test]
+fn version_4_keeps_its_bytes() {
+    let (mut state, mut caller) = (empty(), Caller::new(OWN));
+    let requests = [
+        Request::Announce(NodeId(0), 2).encode(),
+        Request::Announce(NodeId(1), 2).encode(),
+        Request::Migrate(2).encode(),
+        batch(&mut caller, 0, &[b"@"]).1,
+        Request::Leap(1 << 40).encode(),
+        batch(&mut caller, 0, &[b"@"]).1,
+        Request::Fire(2).encode(),
+    ];
+    let mut found = Vec::new();
+    for (time, request) in (1..).zip(requests) {
+        let request = Request::stamped(&request, 4 * time);
+        assert!(matches!(write(&mut state, &request).as_bytes(), [0 | 5, ..]), "{request:?}");
+        found.push(request.as_bytes().to_vec());
+    }
+    found.push(state.image());
+    assert_eq!(found, lines_of(include_str!("../fixture-v4.hex")));
+    assert_eq!((state.text(), state.bookkeeping.held()), (b"1..=2@@!".to_vec(), (1 << 40) + 3));
+    let mut restored = empty();
+    restored.restore(&state.image()).unwrap();
+    assert_eq!(restored.image(), state.image());
+    assert!(restored.bookkeeping.timeline().timers().eq([34]));
 }

@@ -1,9 +1,10 @@
-//! Background jobs that wait for a disk. A real driver runs them on other threads, and a simulation
+//! Background jobs that call the machine or wait for a disk. A real driver runs them on other threads, and a simulation
 //! runs them in virtual time.
 
 use crate::state::StateError;
 use std::rc::Rc;
-use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
+use std::time::Duration;
 
 /// Work for another thread.
 pub type Job = Box<dyn FnOnce() + Send>;
@@ -12,22 +13,33 @@ pub type Job = Box<dyn FnOnce() + Send>;
 /// `Host::repeat_pending`. At any time, at most one job runs for the machine, one for the snapshot
 /// being received, and one for each snapshot being sent.
 #[derive(Clone)]
-pub struct Workers(Rc<dyn Fn(Job)>);
+pub struct Workers {
+    run: Rc<dyn Fn(Job)>,
+    /// The time after which a job begins no further command.
+    pub(super) slice: Option<Duration>,
+}
 
 impl Workers {
     /// Creates workers that pass each job to `run`.
     pub fn new(run: impl Fn(Job) + 'static) -> Self {
-        Self(Rc::new(run))
+        Self { run: Rc::new(run), slice: None }
+    }
+
+    /// Makes each job stop applying commands after this time, so that queries get their turn. A
+    /// simulation leaves this out, because its runs must not depend on a real clock.
+    #[must_use]
+    pub fn with_slice(self, slice: Duration) -> Self {
+        Self { slice: Some(slice), ..self }
     }
 
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, StateError> + Send + 'static,
     ) -> Running<T> {
-        let (result, running) = sync_channel(1);
+        let (result, running) = Running::channel();
         // Ignore a failed send, because the state may have been dropped by the time the job ends.
-        (self.0)(Box::new(move || drop(result.send(work()))));
-        Running(running)
+        (self.run)(Box::new(move || drop(result.send(work()))));
+        running
     }
 }
 
@@ -35,10 +47,15 @@ impl Workers {
 pub(super) struct Running<T>(Receiver<Result<T, StateError>>);
 
 fn abandoned() -> StateError {
-    StateError::new("a disk job has ended without a result")
+    StateError::new("a background job has ended without a result")
 }
 
 impl<T> Running<T> {
+    pub(super) fn channel() -> (SyncSender<Result<T, StateError>>, Self) {
+        let (result, running) = sync_channel(1);
+        (result, Self(running))
+    }
+
     /// Returns the job's result, or `None` if the job is still running.
     pub(super) fn poll(&self) -> Result<Option<T>, StateError> {
         match self.0.try_recv() {

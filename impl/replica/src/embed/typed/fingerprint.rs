@@ -1,0 +1,302 @@
+//! Hashes a value through its `Serialize`, so that two values can be compared without `PartialEq`.
+//!
+//! The order within a sequence or a map does not count, because equal `HashSet`s and `HashMap`s
+//! iterate in different orders. Members compare digests across releases of the library, so the
+//! arithmetic must not change.
+
+use crate::embed::machine::BoxError;
+use serde::Serialize;
+use serde::ser::{self, Error as _};
+
+type Error = rmp_serde::encode::Error;
+
+/// Hashes all that a value shows to serde, including each `Some`, the types of numbers and the
+/// names of types.
+///
+/// Fails if the value is nested `levels` or more levels deep. The walk stops at that depth, so no
+/// value can overflow the stack.
+pub(super) fn fingerprint(value: &impl Serialize, levels: usize) -> Result<u64, BoxError> {
+    Ok(value.serialize(Walk { depth: 0, levels, is_exact: true, is_in_some: false })?)
+}
+
+/// Hashes a state like [`fingerprint`], but leaves out types, and fields that are zero or empty.
+/// A release that only adds such a field thus keeps its digests.
+pub(super) fn digest(value: &impl Serialize, levels: usize) -> Result<u64, BoxError> {
+    Ok(value.serialize(Walk { depth: 0, levels, is_exact: false, is_in_some: false })?)
+}
+
+/// Combines two hashes in order, with the finalizer of `SplitMix64`.
+pub(super) fn mix(first: u64, second: u64) -> u64 {
+    let mut hash =
+        (first.rotate_left(23) ^ 0x9e37_79b9_7f4a_7c15).wrapping_mul(31).wrapping_add(second);
+    hash = (hash ^ hash >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ hash >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ hash >> 31
+}
+
+/// Hashes bytes. No bytes give 0.
+pub(super) fn hash(bytes: impl AsRef<[u8]>) -> u64 {
+    let bytes = bytes.as_ref();
+    (bytes.len() as u64) << 32 | u64::from(crc32c::crc32c(bytes))
+}
+
+#[derive(Clone, Copy)]
+struct Walk {
+    /// The number of arrays and maps around the current position in the encoding. The walk fails
+    /// when this reaches `levels`.
+    depth: usize,
+    levels: usize,
+    is_exact: bool,
+    /// Whether a `Some` begins at this place in the encoding.
+    is_in_some: bool,
+}
+
+impl Walk {
+    fn enter(self, levels: usize) -> Result<Self, Error> {
+        let depth = self.depth + levels;
+        if depth >= self.levels {
+            let most = self.levels - 1;
+            return Err(Error::custom(format!("it is nested more than {most} levels deep")));
+        }
+        Ok(Self { depth, is_in_some: false, ..self })
+    }
+
+    /// Adds the type of a value to its hash, if types count.
+    fn typed(self, kind: u64, hash: u64) -> u64 {
+        if self.is_exact { mix(kind, hash) } else { hash }
+    }
+
+    fn begin(self, levels: usize, name: &str, variant: &str) -> Result<Contents, Error> {
+        let seed = if self.is_exact { mix(hash(name), hash(variant)) } else { hash(variant) };
+        Ok(Contents { walk: self.enter(levels)?, seed, hash: 0, key: 0, is_map: false })
+    }
+}
+
+/// Generates the serializer methods for scalar values. Each has a number for its type, and
+/// converts the value to 64 bits.
+macro_rules! leaves {
+    ($($kind:literal $method:ident($value:ident: $type:ty) $bits:expr;)*) => {$(
+        fn $method(self, $value: $type) -> Result<u64, Error> {
+            Ok(self.typed($kind, $bits))
+        }
+    )*};
+}
+
+impl ser::Serializer for Walk {
+    type Ok = u64;
+    type Error = Error;
+    type SerializeSeq = Contents;
+    type SerializeTuple = Contents;
+    type SerializeTupleStruct = Contents;
+    type SerializeTupleVariant = Contents;
+    type SerializeMap = Contents;
+    type SerializeStruct = Contents;
+    type SerializeStructVariant = Contents;
+
+    leaves! {
+        1 serialize_bool(it: bool) it.into();
+        2 serialize_char(it: char) it.into();
+        3 serialize_f32(it: f32) float_bits(it.into());
+        4 serialize_f64(it: f64) float_bits(it);
+        5 serialize_i8(it: i8) i64::from(it).cast_unsigned();
+        6 serialize_i16(it: i16) i64::from(it).cast_unsigned();
+        7 serialize_i32(it: i32) i64::from(it).cast_unsigned();
+        8 serialize_i64(it: i64) it.cast_unsigned();
+        9 serialize_i128(it: i128) if it == 0 { 0 } else { hash(it.to_le_bytes()) };
+        10 serialize_u8(it: u8) it.into();
+        11 serialize_u16(it: u16) it.into();
+        12 serialize_u32(it: u32) it.into();
+        13 serialize_u64(it: u64) it;
+        14 serialize_u128(it: u128) if it == 0 { 0 } else { hash(it.to_le_bytes()) };
+        15 serialize_str(it: &str) hash(it);
+        16 serialize_bytes(it: &[u8]) hash(it);
+    }
+
+    fn serialize_none(self) -> Result<u64, Error> {
+        Ok(self.typed(17, 0))
+    }
+
+    fn serialize_unit(self) -> Result<u64, Error> {
+        Ok(self.typed(18, 0))
+    }
+
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
+        // Nested options add no level to the encoding. Count them anyway, because a type can
+        // recurse through options alone.
+        let inner = Self { is_in_some: true, ..self.enter(self.is_in_some.into())? };
+        Ok(mix(19, value.serialize(inner)?))
+    }
+
+    /// Counts one nesting level, because a unit struct is encoded as an empty array.
+    fn serialize_unit_struct(self, name: &'static str) -> Result<u64, Error> {
+        self.begin(1, name, "")?.finish()
+    }
+
+    fn serialize_unit_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+    ) -> Result<u64, Error> {
+        self.begin(0, name, variant)?.finish()
+    }
+
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        value: &T,
+    ) -> Result<u64, Error> {
+        Ok(self.typed(hash(name), value.serialize(self)?))
+    }
+
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        value: &T,
+    ) -> Result<u64, Error> {
+        let mut contents = self.begin(1, name, variant)?;
+        contents.in_order(value)?;
+        contents.finish()
+    }
+
+    fn serialize_seq(self, _: Option<usize>) -> Result<Contents, Error> {
+        self.begin(1, "[]", "")
+    }
+
+    fn serialize_tuple(self, _: usize) -> Result<Contents, Error> {
+        self.begin(1, "()", "")
+    }
+
+    fn serialize_tuple_struct(self, name: &'static str, _: usize) -> Result<Contents, Error> {
+        self.begin(1, name, "")
+    }
+
+    fn serialize_tuple_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Contents, Error> {
+        self.begin(2, name, variant)
+    }
+
+    /// Serde passes a struct with a flattened field as a map of unknown length.
+    fn serialize_map(self, length: Option<usize>) -> Result<Contents, Error> {
+        Ok(Contents { is_map: length.is_some(), ..self.begin(1, "{}", "")? })
+    }
+
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Contents, Error> {
+        self.begin(1, name, "")
+    }
+
+    fn serialize_struct_variant(
+        self,
+        name: &'static str,
+        _: u32,
+        variant: &'static str,
+        _: usize,
+    ) -> Result<Contents, Error> {
+        self.begin(2, name, variant)
+    }
+
+    fn is_human_readable(&self) -> bool {
+        false
+    }
+}
+
+/// Returns the same bits for every NaN, because processors differ in the NaN that they produce.
+fn float_bits(number: f64) -> u64 {
+    if number.is_nan() { u64::MAX } else { number.to_bits() }
+}
+
+/// The hash of a container's contents so far.
+struct Contents {
+    walk: Walk,
+    seed: u64,
+    hash: u64,
+    /// The hash of the last key of a map.
+    key: u64,
+    /// Whether the keys are data, and not the names of fields.
+    is_map: bool,
+}
+
+impl Contents {
+    fn in_order<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        let value = value.serialize(self.walk)?;
+        self.key += 1;
+        self.add(self.key, value);
+        Ok(())
+    }
+
+    fn named<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
+        let value = value.serialize(self.walk)?;
+        self.add(hash(name), value);
+        Ok(())
+    }
+
+    fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        self.hash = self.hash.wrapping_add(mix(0, value.serialize(self.walk)?));
+        Ok(())
+    }
+
+    fn add(&mut self, key: u64, value: u64) {
+        if value != 0 || self.is_map {
+            self.hash = self.hash.wrapping_add(mix(mix(0, key), value));
+        }
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "each caller returns this result")]
+    fn finish(self) -> Result<u64, Error> {
+        Ok(if self.seed == 0 { self.hash } else { mix(self.seed, self.hash) })
+    }
+}
+
+/// Implements serde's traits for the contents of containers.
+macro_rules! contents {
+    ($($name:ident $method:ident($($key:ident)?) $add:ident)*) => {$(
+        impl ser::$name for Contents {
+            type Ok = u64;
+            type Error = Error;
+
+            fn $method<T: Serialize + ?Sized>(&mut self, $($key: &'static str,)? value: &T) -> Result<(), Error> {
+                self.$add($($key,)? value)
+            }
+
+            fn end(self) -> Result<u64, Error> {
+                self.finish()
+            }
+        }
+    )*};
+}
+
+contents! {
+    SerializeSeq serialize_element() element
+    SerializeTuple serialize_element() in_order
+    SerializeTupleStruct serialize_field() in_order
+    SerializeTupleVariant serialize_field() in_order
+    SerializeStruct serialize_field(name) named
+    SerializeStructVariant serialize_field(name) named
+}
+
+impl ser::SerializeMap for Contents {
+    type Ok = u64;
+    type Error = Error;
+
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
+        self.key = key.serialize(self.walk)?;
+        Ok(())
+    }
+
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
+        let value = value.serialize(self.walk)?;
+        self.add(self.key, value);
+        Ok(())
+    }
+
+    fn end(self) -> Result<u64, Error> {
+        self.finish()
+    }
+}
