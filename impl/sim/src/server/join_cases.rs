@@ -253,6 +253,8 @@ fn a_node_that_joins_before_the_founders_have_reported_knows_their_addresses() {
 fn a_founder_without_seeds_keeps_its_configured_addresses() {
     run(0, |site| async move {
         site.start_listed("").await;
+        // Let the founder store what it has learned of the new cluster, since it will have no list.
+        sleep_ms(3_000).await;
         power_off(&site.founders[2..]).await;
         site.start(&site.founders[2], 12, &join_by_name());
         sleep_ms(5_000).await;
