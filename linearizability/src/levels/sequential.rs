@@ -13,6 +13,10 @@
 //! is applied immediately, without branching. This is safe because the operation changes no state,
 //! so moving it earlier affects no other operation.
 //!
+//! The same search can respect real time too. That is linearizability, for histories in which the times
+//! do not give the order of each process, such as those whose operations were made longer to allow for
+//! a skew of the clocks.
+//!
 //! # Limits
 //! The problem is NP-complete even for registers with distinct values (Gibbons and Korach 1997,
 //! "Testing shared memories"). The search is exponential in the number of processes that drift far
@@ -21,6 +25,8 @@
 //! The operations of one process are ordered by their invocation. An operation of unknown outcome
 //! may take effect at any time after the earlier operations of its process, even after the later
 //! ones, or never.
+
+mod readers;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -34,11 +40,12 @@ use crate::explain::{draw, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::model::{Model, ModelFormatter, Nature, Perform};
-use crate::replay::{opening, replay_by_process_on};
+use crate::replay::{opening, replay_by_process_on, replay_on};
 use crate::report::{Counterexample, Explanation, Finding, Report};
 use crate::search::Shortage;
 use crate::shrink::remove_chunks;
 use crate::sort;
+use readers::Readers;
 
 /// The result of a check for sequential consistency.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +87,9 @@ struct Search<'a, M: Model> {
     /// operation's position, its process, and the number of known operations that precede it in
     /// that process.
     unknown: Vec<(usize, usize, u32)>,
+    /// Whether an operation must also follow those that returned before it was invoked.
+    is_in_real_time: bool,
+    readers: Readers<M>,
 }
 
 /// The number of search steps between two checks of the limits.
@@ -101,6 +111,18 @@ pub(crate) fn check<M: Model>(
 where
     M::Action: Perform,
 {
+    check_with(history, model, budget, false)
+}
+
+fn check_with<M: Model>(
+    history: &[Operation<M::Action>],
+    model: &M,
+    budget: &Budget,
+    is_in_real_time: bool,
+) -> Verdict
+where
+    M::Action: Perform,
+{
     // Spend up to a quarter of the time on a shortcut: a linearizable history is also sequentially
     // consistent.
     let start = Instant::now();
@@ -110,10 +132,13 @@ where
     {
         return Verdict::Legal(legal.order);
     }
-    let search = Search::new(history, model);
+    let search = Search::new(history, model, is_in_real_time);
     let verdict = search.run(&since(budget, start));
     if let Verdict::Legal(order) = &verdict {
-        let replayed = replay_by_process_on(opening(model, history), history, order);
+        let mut replayed = replay_by_process_on(opening(model, history), history, order);
+        if is_in_real_time {
+            replayed = replayed.and(replay_on(opening(model, history), history, order));
+        }
         assert!(replayed.is_ok(), "the sequential order does not replay: {replayed:?}");
     }
     verdict
@@ -133,26 +158,49 @@ where
 }
 
 impl<'a, M: Model> Search<'a, M> {
-    fn new(history: &'a [Operation<M::Action>], model: &'a M) -> Self {
+    fn new(history: &'a [Operation<M::Action>], model: &'a M, is_in_real_time: bool) -> Self {
         let mut order: Vec<usize> = (0..history.len()).collect();
         sort::positions_by(&mut order, &|at| history[at].invoked);
         let mut numbers: BTreeMap<u64, usize> = BTreeMap::new();
-        let mut search = Self { history, model, processes: Vec::new(), unknown: Vec::new() };
+        let (mut processes, mut unknown) = (Vec::<Vec<usize>>::new(), Vec::new());
         for at in order {
             let operation = &history[at];
             let process = *numbers.entry(operation.process).or_insert_with(|| {
-                search.processes.push(Vec::new());
-                search.processes.len() - 1
+                processes.push(Vec::new());
+                processes.len() - 1
             });
             if operation.is_known() {
-                search.processes[process].push(at);
+                processes[process].push(at);
             } else if model.nature(&operation.action) != Nature::Pure {
-                let before = u32::try_from(search.processes[process].len());
+                let before = u32::try_from(processes[process].len());
                 let before = before.expect("2^32 operations do not fit in memory");
-                search.unknown.push((at, process, before));
+                unknown.push((at, process, before));
             }
         }
-        search
+        let readers = Readers::of(history, model, &processes);
+        Self { history, model, processes, unknown, is_in_real_time, readers }
+    }
+
+    /// Returns the latest time at which the next operation can have been invoked.
+    fn horizon(&self, place: &Place<M>) -> u64 {
+        if !self.is_in_real_time {
+            return u64::MAX;
+        }
+        let next = self.processes.iter().zip(place.done.iter());
+        let next = next.filter_map(|(operations, done)| operations.get(*done as usize));
+        next.filter_map(|at| self.history[*at].returned).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether the step from `place` to `next` leaves a way to explain the remaining reads.
+    fn is_promising(&self, place: &Place<M>, at: usize, next: &Place<M>) -> bool {
+        let action = &self.history[at].action;
+        let key = self.model.key(action);
+        self.readers.allow(
+            self.model,
+            action,
+            [place, next].map(|it| it.states.get(&key)),
+            &next.done,
+        )
     }
 
     fn run(&self, budget: &Budget) -> Verdict {
@@ -239,6 +287,7 @@ impl<'a, M: Model> Search<'a, M> {
             let pure = next.filter(|at| {
                 self.model.nature(&self.history[*at].action) == Nature::Pure
                     && self.step(&place.states, *at).is_some()
+                    && self.history[*at].invoked <= self.horizon(&place)
             });
             if let Some(at) = pure {
                 place = Self::after(&place, process, at, place.states.clone());
@@ -261,18 +310,21 @@ impl<'a, M: Model> Search<'a, M> {
     /// Pushes the successors of `place` onto `open`, so that operations that were invoked earlier
     /// are tried first.
     fn expand(&self, place: &Place<M>, open: &mut Vec<Place<M>>) {
-        let (mut next, mut order) = (Vec::new(), Vec::new());
+        let (mut next, mut order, horizon) = (Vec::new(), Vec::new(), self.horizon(place));
         for (process, operations) in self.processes.iter().enumerate() {
             let Some(at) = operations.get(place.done[process] as usize).copied() else { continue };
-            if let Some(states) = self.step(&place.states, at) {
+            if self.history[at].invoked <= horizon
+                && let Some(states) = self.step(&place.states, at)
+            {
                 let after = Self::after(place, process, at, states);
                 order.push((true, Reverse(self.history[at].invoked), next.len()));
-                next.push(Some(after));
+                next.push(Some(after).filter(|it| self.is_promising(place, at, it)));
             }
         }
         for (number, (at, process, before)) in self.unknown.iter().copied().enumerate() {
             let (word, bit) = (number / 64, 1 << (number % 64));
-            if place.happened[word] & bit != 0 || place.done[process] < before {
+            let is_early = place.done[process] < before || self.history[at].invoked > horizon;
+            if place.happened[word] & bit != 0 || is_early {
                 continue;
             }
             let states = self.step(&place.states, at);
@@ -284,7 +336,7 @@ impl<'a, M: Model> Search<'a, M> {
             let path = Some(Rc::new(Step { operation: at, before: place.path.clone() }));
             let after = Place { done: place.done.clone(), happened: happened.into(), states, path };
             order.push((false, Reverse(self.history[at].invoked), next.len()));
-            next.push(Some(after));
+            next.push(Some(after).filter(|it| self.is_promising(place, at, it)));
         }
         // `open` is a stack, so sort in reverse: known operations are popped before unknown ones,
         // and early operations before late ones.
@@ -328,6 +380,7 @@ const STEPS_PER_ATTEMPT: u64 = 1 << 14;
 fn shrink<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
+    is_in_real_time: bool,
     deadline: Option<Instant>,
 ) -> Vec<usize> {
     let in_time = || deadline.is_none_or(|deadline| Instant::now() < deadline);
@@ -335,7 +388,8 @@ fn shrink<M: Model>(
     remove_chunks((0..history.len()).collect(), &in_time, &|kept, gone| {
         let rest = without(kept, gone, &typed);
         let part = typed.restore_all(&erased::part(&typed, &rest, u64::MAX));
-        let verdict = Search::new(&part, model).run(&Budget::steps(STEPS_PER_ATTEMPT));
+        let verdict =
+            Search::new(&part, model, is_in_real_time).run(&Budget::steps(STEPS_PER_ATTEMPT));
         (!rest.is_empty() && matches!(verdict, Verdict::Illegal(_))).then_some(rest)
     })
 }
@@ -373,9 +427,36 @@ pub fn judge<M: Model>(
 where
     M::Action: Perform,
 {
+    judge_with(document, model, formatter, budget, false)
+}
+
+/// Like [`judge`], but the order must respect real time as well as the order of each process.
+#[must_use]
+pub fn judge_in_real_time<M: Model>(
+    document: &Document<M::Action>,
+    model: &M,
+    formatter: &impl ModelFormatter<M>,
+    budget: &Budget,
+) -> Report
+where
+    M::Action: Perform,
+{
+    judge_with(document, model, formatter, budget, true)
+}
+
+fn judge_with<M: Model>(
+    document: &Document<M::Action>,
+    model: &M,
+    formatter: &impl ModelFormatter<M>,
+    budget: &Budget,
+    is_in_real_time: bool,
+) -> Report
+where
+    M::Action: Perform,
+{
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = check(history, model, budget);
+    let verdict = check_with(history, model, budget, is_in_real_time);
     let elapsed = start.elapsed();
     let finding = match verdict {
         Verdict::Legal(order) => Finding::Legal(order),
@@ -385,9 +466,10 @@ where
         Verdict::Illegal(furthest) => {
             let left = || budget.time.map(|time| time.saturating_sub(start.elapsed()));
             let time = left().map_or(SHRINK_TIME, |left| (left / 2).min(SHRINK_TIME));
-            let positions = shrink(history, model, Instant::now().checked_add(time));
+            let positions =
+                shrink(history, model, is_in_real_time, Instant::now().checked_add(time));
             let part: Vec<_> = positions.iter().map(|at| history[*at].clone()).collect();
-            let stuck = match Search::new(&part, model)
+            let stuck = match Search::new(&part, model, is_in_real_time)
                 .run(&Budget { time: left(), ..Budget::unlimited() })
             {
                 Verdict::Illegal(stuck) => stuck,

@@ -400,3 +400,47 @@ fn sessions(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> sess
 fn converged<A: Converge>(history: &[Operation<A>]) -> convergence::Verdict {
     convergence::check(history, None, &Budget::unlimited().start()).unwrap()
 }
+
+/// Whether the operations that are `left` have an order that respects both real time and each process.
+fn has_order_in_real_time(left: &[&Operation<CellAction>], states: [Option<Token>; 2]) -> bool {
+    !left.iter().any(|it| it.is_known())
+        || (0..left.len()).any(|at| {
+            let (next, rest, mut states) =
+                (left[at], [&left[..at], &left[at + 1..]].concat(), states);
+            let is_own = |it: &Operation<_>| it.is_known() && it.process == next.process;
+            let state = &mut states[usize::from(next.action.key == token(0))];
+            rest.iter().all(|it| !(it.precedes(next) || is_own(it) && it.index < next.index))
+                && crate::Model::step(&Cell, state, &next.action).map(|it| *state = it).is_some()
+                && has_order_in_real_time(&rest, states)
+        })
+}
+
+#[test]
+fn the_order_of_each_process_in_real_time_agrees_with_trying_every_order() {
+    let (mut random, mut illegal) = (Random::new(9), 0);
+    for case in 0..cases() {
+        let (mut operations, skew) = (cells(&mut random, case % 2 == 0), random.below(12));
+        for (index, it) in operations.iter_mut().enumerate() {
+            let invoked = 2 * index as u64;
+            (it.index, it.invoked, it.returned) =
+                (index, invoked, it.returned.map(|_| invoked + skew));
+        }
+        let expected = has_order_in_real_time(&Vec::from_iter(&operations), [None; 2]);
+        let document = crate::format::Document {
+            operations,
+            names: crate::Names::default(),
+            faults: Vec::new(),
+        };
+        let vocabulary = crate::format::Vocabulary::Item;
+        let formatter = crate::explain::CellFormatter { vocabulary, names: &document.names };
+        let report =
+            sequential::judge_in_real_time(&document, &Cell, &formatter, &Budget::unlimited());
+        assert_eq!(
+            report.finding.name(),
+            if expected { "legal" } else { "illegal" },
+            "case {case}"
+        );
+        illegal += u64::from(!expected);
+    }
+    assert!(illegal > cases() / 10 && illegal < cases() * 9 / 10, "{illegal}");
+}

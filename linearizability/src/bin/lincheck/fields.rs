@@ -73,6 +73,7 @@ pub(crate) struct Audit<'a> {
     is_jepsen: bool,
     /// The fields that the user has declared to be annotations.
     declared: &'a [String],
+    /// The last invocation of each process. The readers reject a second completion of it.
     open: FxHashMap<u64, Invocation>,
     /// The first transaction, with its key.
     first: Option<Invocation>,
@@ -96,8 +97,11 @@ impl<'a> Audit<'a> {
         if record.key.is_some() && self.model.has_steps() && self.is_declared("key") {
             record.key = None;
         }
-        let open =
-            if record.kind == Kind::Invoke { None } else { self.open.remove(&record.process) };
+        let open = if record.kind == Kind::Invoke {
+            None
+        } else {
+            self.open.get(&record.process).copied()
+        };
         let invocation = open.unwrap_or_else(|| self.invocation(record, line));
         if record.kind == Kind::Invoke {
             self.open.insert(record.process, invocation);

@@ -1,7 +1,6 @@
 //! Checks one input against its model and level. Turns the bytes into a report and, on request,
 //! an HTML page.
 
-mod across_keys;
 mod bounded;
 mod objects;
 mod own_order;

@@ -24,7 +24,6 @@ use lincheck::{
     Perform, Report, Ruling, Token,
 };
 
-use super::across_keys;
 use super::own_order::{self, OwnOrder};
 use super::{ALTERNATIVE_TIME, Asked, Doubt, Judged, Placed, Refusal};
 use crate::assumptions::Release;
@@ -32,6 +31,9 @@ use crate::names::LevelName;
 
 /// The step limit of an additional check under a different assumption.
 const ALTERNATIVE_STEPS: u64 = 1 << 22;
+
+/// The limit on the steps times the keys of a search across keys, which copies all keys in each step.
+const KEY_STEPS: u64 = 1 << 25;
 
 /// Copies a history, and converts the action of each operation with `action`.
 pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> Vec<Operation<B>> {
@@ -53,18 +55,30 @@ impl Asked<'_> {
     where
         M::Action: Perform,
     {
+        if self.skew() == 0 || self.level == LevelName::Sequential {
+            return self.key_by_key(document, model, formatter);
+        }
+        // Keys are independent only if the times alone order the operations. With a skew, a client's
+        // operations on two keys overlap, and yet have an order.
+        let (history, memory) = (&document.operations, self.limits.bytes_left());
+        let budget = Budget { time: self.limits.left(), memory, ..self.options.budget };
+        let mut report = judge(document, model, formatter, &budget);
+        if !matches!(report.finding, Finding::Legal(_)) {
+            return self.with_orders(report, document, model, formatter);
+        }
+        let keys = history.iter().map(|it| model.key(&it.action)).collect::<BTreeSet<_>>().len();
+        let steps =
+            (ALTERNATIVE_STEPS / 4 + 16 * history.len() as u64).min(KEY_STEPS / keys.max(1) as u64);
+        let budget = Budget { time: self.limits.left().map(|it| it / 2), steps, ..budget };
+        report = sequential::judge_in_real_time(document, model, formatter, &budget);
+        if !matches!(report.finding, Finding::Undecided { .. }) {
+            return self.with_orders(report, document, model, formatter);
+        }
         let mut answer = self.key_by_key(document, model, formatter);
-        if self.skew() == 0 || self.level == LevelName::Sequential || !answer.is_legal() {
-            return answer;
-        }
-        let budget = &self.alternative_budget();
-        across_keys::revise(&mut answer.report, document, (model, formatter), budget);
-        if answer.is_legal() {
-            return self.with_orders(answer.report, document, model, formatter);
-        }
-        self.with_page(answer.report, document, |it| {
-            (formatter.key(&model.key(&it.action)), formatter.action(it))
-        })
+        let note = "the search across keys gave up, so a violation that spans keys and lies within \
+                    the skew would have been missed";
+        answer.report.notes.extend((answer.is_legal() && keys > 1).then(|| note.to_owned()));
+        answer
     }
 
     /// Works like `object`, but keeps each client's own order only among its operations on one key.
