@@ -34,7 +34,7 @@ fn check(options: &str, operations: &str, code: i32, says: &str) {
 
 #[test]
 fn an_unknown_field_is_refused_unless_it_is_declared() {
-    let history = "0 write 1 :ttl 5 | 0 read nil > 1 :_mine 1 :node \"n1\"";
+    let history = "0 write 1 :ttl 5 | 0 read nil > 1 :_mine 1 :through :index :node \"n1\"";
     check("", history, 2, "give --annotations ttl");
     check("--annotations ttl", history, 0, "legal");
     check("", "0 write 1 :value 2 | 0 read nil > 2", 2, "a field occurs twice");

@@ -15,7 +15,7 @@ use rustc_hash::{FxHashMap, FxHasher};
 use crate::names::{LevelName, ModelName, name};
 
 /// The fields that are annotations in every model. So is any field whose name starts with `_`.
-const ANNOTATIONS: [&str; 15] = [
+const ANNOTATIONS: [&str; 16] = [
     "node",
     "index",
     "error",
@@ -24,6 +24,7 @@ const ANNOTATIONS: [&str; 15] = [
     "id",
     "thread",
     "host",
+    "through",
     "latency",
     "duration",
     "message",
