@@ -13,6 +13,7 @@ const KEYS: usize = 3;
 
 /// A transaction reads keys, each from another transaction or from the initial state, and then writes.
 struct Transaction {
+    process: usize,
     reads: Vec<(usize, Option<usize>)>,
     writes: [bool; KEYS],
 }
@@ -27,28 +28,51 @@ fn generate(random: &mut Random) -> Vec<Transaction> {
             let writers: Vec<usize> = (0..at).filter(|it| history[*it].writes[key]).collect();
             reads.push((key, writers.get(pick(writers.len() + 1)).copied()));
         }
-        history.push(Transaction { reads, writes: [(); KEYS].map(|()| pick(2) == 0) });
+        let mut writes = [(); KEYS].map(|()| pick(2) == 0);
+        writes[pick(KEYS)] |= reads.is_empty();
+        history.push(Transaction { process: pick(3), reads, writes });
     }
     history
 }
 
+/// Returns the transactions that came earlier in the process of a transaction.
+fn session(history: &[Transaction], at: usize) -> impl Iterator<Item = usize> {
+    (0..at).filter(move |it| history[*it].process == history[at].process)
+}
+
+/// Returns the transactions whose writes the read with this `number` must see.
+fn visible(history: &[Transaction], at: usize, number: usize, level: &str) -> Vec<usize> {
+    let sources = history[at].reads.iter().map(|it| it.1);
+    match level {
+        "monotonic-atomic-view" => sources.take(number).flatten().collect(),
+        "read-atomic" => sources.flatten().collect(),
+        "causal" => (sources.flatten().chain(session(history, at)))
+            .flat_map(|it| [vec![it], visible(history, it, 0, level)].concat())
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// Whether the commits can continue from `order` so that no read is older than a write that it must see.
-fn holds(history: &[Transaction], order: &mut Vec<usize>, sees_later_reads: bool) -> bool {
+fn holds(history: &[Transaction], order: &mut Vec<usize>, level: &str) -> bool {
     if order.len() == history.len() {
         return true;
     }
     (0..history.len()).any(|at| {
         let place = |writer: Option<usize>| order.iter().position(|it| Some(*it) == writer);
-        let reads = &history[at].reads;
+        let Transaction { reads, writes, .. } = &history[at];
         let fits = !order.contains(&at)
+            && (level != "causal" || session(history, at).all(|it| order.contains(&it)))
             && reads.iter().enumerate().all(|(number, &(key, writer))| {
-                let seen = reads[..if sees_later_reads { reads.len() } else { number }].iter();
-                let mut others = seen.filter_map(|it| it.1).filter(|it| history[*it].writes[key]);
+                let is_cursor = writes[key] && reads[..number].iter().all(|it| it.0 != key);
+                let mut seen = visible(history, at, number, level);
+                seen.extend(order.iter().filter(|_| is_cursor && level == "cursor-stability"));
+                let mut others = seen.into_iter().filter(|it| history[*it].writes[key]);
                 place(writer).is_some() == writer.is_some()
                     && others.all(|it| place(Some(it)) <= place(writer))
             });
         order.push(at);
-        let found = fits && holds(history, order, sees_later_reads);
+        let found = fits && holds(history, order, level);
         order.pop();
         found
     })
@@ -63,8 +87,8 @@ fn judge(text: &str, objects: Objects, level: &str) -> Report {
 }
 
 #[test]
-fn atomic_views_agree_with_every_order_of_commits() {
-    let (mut random, cases, mut illegal) = (Random::new(48), super::cases(1_000), [0; 2]);
+fn the_levels_agree_with_every_order_of_commits() {
+    let (mut random, cases, mut illegal) = (Random::new(48), super::cases(1_000), [0; 4]);
     for _ in 0..cases {
         let (history, mut text) = (generate(&mut random), String::new());
         for (at, it) in history.iter().enumerate() {
@@ -76,20 +100,27 @@ fn atomic_views_agree_with_every_order_of_commits() {
                 (0..KEYS).filter(|key| it.writes[*key]).map(|key| format!("[:w {key} {at}]"));
             let _ = writeln!(
                 text,
-                "{{:process {at} :type :ok :value [{}]}}",
+                "{{:process {} :type :ok :value [{}]}}",
+                it.process,
                 reads.chain(writes).collect::<String>()
             );
         }
-        let text: String = text.split_inclusive('\n').filter(|it| !it.contains("[]")).collect();
-        for (at, level) in ["monotonic-atomic-view", "read-atomic"].into_iter().enumerate() {
-            let expected = holds(&history, &mut Vec::new(), at == 1);
-            let verdict = judge(&text, Objects::Registers, level).finding.name();
+        for (at, level) in Isolation::INTERMEDIATE.iter().map(|it| it.name()).enumerate() {
+            let expected = holds(&history, &mut Vec::new(), level);
+            let report = judge(&text, Objects::Registers, level);
+            // Each transaction reads only from earlier ones, so there is no cycle of writes and reads.
+            assert!(
+                report.anomalies.iter().all(|it| it.name != "G0" && it.name != "G1c"),
+                "{text}"
+            );
+            let verdict = report.finding.name();
             assert_eq!(verdict, if expected { "legal" } else { "illegal" }, "{level}\n{text}");
             illegal[at] += u64::from(!expected);
         }
     }
     assert!(
-        cases / 20 < illegal[0] && illegal[0] < illegal[1] && illegal[1] < cases * 9 / 10,
+        illegal.iter().all(|it| (cases / 20..cases * 19 / 20).contains(it))
+            && illegal[1..].is_sorted_by(|weaker, stronger| weaker < stronger),
         "{illegal:?}"
     );
 }
@@ -97,7 +128,7 @@ fn atomic_views_agree_with_every_order_of_commits() {
 #[test]
 fn each_level_forbids_its_own_anomalies_of_lists() {
     // Each case gives a history, and the first anomaly expected at cursor stability, monotonic
-    // atomic view and read atomic.
+    // atomic view and read atomic. Causal consistency forbids whatever read atomic does.
     let cases = [
         (
             "[:append :x 1] [:append :y 1]|[:r :x [1]] [:r :y []]",
@@ -106,6 +137,10 @@ fn each_level_forbids_its_own_anomalies_of_lists() {
         ("[:append :x 1] [:append :y 1]|[:r :y []] [:r :x [1]]", ["", "", "fractured-read"]),
         (
             "[:append :y 1]|[:append :x 2] [:append :y 2]|[:r :x [2]] [:r :y [1]]|[:r :y [1 2]]",
+            ["", "fractured-read", "fractured-read"],
+        ),
+        (
+            "[:append :x 1] [:append :y 1]|[:append :x 2]|[:r :x [1 2]] [:r :y []]",
             ["", "fractured-read", "fractured-read"],
         ),
         ("[:append :x 1]|[:r :x []] [:r :x [1]]", ["", "", "internal"]),
@@ -117,6 +152,8 @@ fn each_level_forbids_its_own_anomalies_of_lists() {
         let text = transactions
             .split('|')
             .fold(String::new(), |text, it| text + "{:value [" + it + "]}\n");
+        let is_causal = judge(&text, Objects::Lists, "causal").finding.name() == "legal";
+        assert_eq!(is_causal, expected[2].is_empty(), "{text}");
         for (level, expected) in Isolation::INTERMEDIATE.iter().zip(expected) {
             let report = judge(&text, Objects::Lists, level.name());
             let first = report.anomalies.first().map_or("", |it| it.name.as_str());

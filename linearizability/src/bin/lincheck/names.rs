@@ -140,7 +140,7 @@ pub(crate) enum LevelName {
     Linearizable,
     /// Behaves like one copy of the data, and respects the order of each process
     Sequential,
-    /// No read misses a write on which it depends, through any session and key
+    /// No read misses a write on which it depends, through any session and key; also for transactions
     Causal,
     /// Causal, and all sessions order concurrent writes alike
     #[value(alias = "causal+")]

@@ -32,6 +32,8 @@ pub(super) enum Class {
     NonRepeatable,
     /// A transaction saw one write of another transaction, but missed another of its writes.
     FracturedRead,
+    /// A transaction missed a write on which it causally depends.
+    CausalRead,
     /// Two transactions read one version of a key, and both wrote the key.
     LostUpdate,
     /// A transaction read a list and appended to it, and another one appended in between.
@@ -42,6 +44,8 @@ pub(super) enum Class {
     GNonadjacent,
     /// A cycle with adjacent anti-dependencies.
     G2Item,
+    /// Every order of the versions has an anomaly that the level forbids, but not always the same one.
+    NoOrder,
 }
 
 impl Class {
@@ -61,6 +65,8 @@ impl Class {
             Self::Internal => ("internal", Base::ReadCommitted),
             Self::NonRepeatable => ("internal", Base::ReadAtomic),
             Self::FracturedRead => ("fractured-read", Base::ReadAtomic),
+            Self::CausalRead => ("causality-violation", Base::Causal),
+            Self::NoOrder => ("no-version-order", Base::Serializable),
             Self::GCursor => ("G-cursor", Base::CursorStability),
             Self::LostUpdate => ("lost-update", Base::CursorStability),
             Self::GSingle => ("G-single", Base::Snapshot),
@@ -102,8 +108,19 @@ impl Found {
         }
     }
 
+    /// Marks a cycle as resting on the order of versions that `level` implies. It keeps its name only if
+    /// that name says no more than that `level` is violated.
+    pub(super) fn inferred_at(self, level: Isolation) -> Self {
+        let is_apt = self.class.definition().1 >= level.base.min(Base::RepeatableRead)
+            && self.order() >= level.order;
+        let class = if is_apt { self.class } else { Class::NoOrder };
+        Self { class, inferred_at: Some(level), ..self }
+    }
+
     pub(super) fn name(&self) -> String {
+        let is_cycle = !matches!(self.class, Class::NoOrder | Class::CausalRead);
         let suffix = match self.order() {
+            _ if !is_cycle => "",
             Order::None => "",
             Order::Session => "-process",
             Order::RealTime => "-realtime",

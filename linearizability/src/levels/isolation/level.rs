@@ -5,10 +5,12 @@
 pub(super) enum Base {
     ReadUncommitted,
     ReadCommitted,
-    /// Incomparable with the next two levels: it neither implies them nor is implied by them.
+    /// Incomparable with the next three levels: it neither implies them nor is implied by them.
     CursorStability,
     MonotonicAtomicView,
     ReadAtomic,
+    /// Always has the order of sessions.
+    Causal,
     Snapshot,
     /// Differs from serializability only in predicate reads, which these histories do not have.
     RepeatableRead,
@@ -58,6 +60,7 @@ impl Isolation {
         Self::new(Base::CursorStability, Order::None),
         Self::new(Base::MonotonicAtomicView, Order::None),
         Self::new(Base::ReadAtomic, Order::None),
+        Self::new(Base::Causal, Order::Session),
     ];
 
     const fn new(base: Base, order: Order) -> Self {
@@ -79,6 +82,7 @@ impl Isolation {
             (_, Base::CursorStability) => "cursor-stability",
             (_, Base::MonotonicAtomicView) => "monotonic-atomic-view",
             (_, Base::ReadAtomic) => "read-atomic",
+            (_, Base::Causal) => "causal",
             (Order::None, Base::Snapshot) => "snapshot-isolation",
             (Order::None, Base::RepeatableRead) => "repeatable-read",
             (Order::None, Base::Serializable) => "serializable",
@@ -98,8 +102,13 @@ impl Isolation {
     #[must_use]
     pub fn is_at_least(self, other: Self) -> bool {
         let is_apart = other.base == Base::CursorStability
-            && matches!(self.base, Base::MonotonicAtomicView | Base::ReadAtomic);
+            && matches!(self.base, Base::MonotonicAtomicView | Base::ReadAtomic | Base::Causal);
         self.base >= other.base && !is_apart && self.order >= other.order
+    }
+
+    /// Returns whether a write must directly follow the version of its key that its transaction read.
+    pub(super) fn has_cursors(self) -> bool {
+        self.base == Base::CursorStability || self.has_anti_dependencies()
     }
 
     /// Returns whether cycles with anti-dependencies can violate this level.

@@ -20,6 +20,7 @@
 //! results of its own reads are not known.
 
 mod anomaly;
+mod causal;
 mod cycles;
 mod graph;
 mod history;
@@ -92,8 +93,12 @@ pub fn judge(
         return Ok(Report::new(shortage.into(), history.counts(), start.elapsed()));
     }
     let mut versions = Versions::infer(history)?;
-    let violations = intermediate::violations(history, &versions, level);
-    versions.anomalies.extend(violations);
+    match intermediate::violations(history, &versions, level, limits) {
+        Ok(violations) => versions.anomalies.extend(violations),
+        Err(shortage) => {
+            return Ok(Report::new(shortage.into(), history.counts(), start.elapsed()));
+        }
+    }
     let check = Check { history, versions: &versions, limits };
     let is_refuted = versions.anomalies.iter().any(|it| it.rules_out(level));
     let steps = if limits.left().is_some() { u64::MAX } else { check.steps(STEPS) };
@@ -160,7 +165,8 @@ impl Check<'_> {
         let mut found = versions.anomalies.clone();
         found.extend(cycles::find(history, versions, &[], &Order::ALL));
         let holds = matches!(outcome, Some(Outcome::Ordered(_)));
-        for level in Isolation::ALL.into_iter().filter(|it| it.has_anti_dependencies()) {
+        let cursors = (asked.base == Base::CursorStability).then_some(asked);
+        for level in cursors.into_iter().chain(Isolation::ALL).filter(|it| it.has_cursors()) {
             let is_settled =
                 found.iter().any(|it| it.rules_out(level)) || holds && asked.is_at_least(level);
             if is_settled || versions.open_keys.is_empty() {
@@ -175,7 +181,7 @@ impl Check<'_> {
                 let cycle = (cycles.into_iter().filter(|it| it.rules_out(level)))
                     .min_by_key(|it| it.transactions.len());
                 let cycle = cycle.expect("the solver refutes a level by a cycle");
-                found.push(Found { inferred_at: Some(level), ..cycle });
+                found.push(cycle.inferred_at(level));
             }
         }
         found

@@ -7,7 +7,8 @@
 //! (Cerone and Gotsman 2016). At the other levels, a transaction is one node.
 //!
 //! The versions of a key form *runs*, in which each writer read the previous version. Two runs of
-//! the same key must not overlap: one run and all its readers must end before the other begins.
+//! the same key must not overlap: one run and all its readers must end before the other begins. At
+//! cursor stability, that holds for the runs alone, without their readers.
 //!
 //! The solver maintains a topological order, which initially is close to real time. Where two runs
 //! overlap in that order, the solver decides which comes first and adds the corresponding edges. If
@@ -147,9 +148,10 @@ pub(super) fn solve(
     times.sort_unstable();
 
     let (mut keys, mut inferred) = (Vec::new(), Vec::new());
-    for key in versions.open_keys.iter().filter(|_| level.has_anti_dependencies()) {
+    for key in versions.open_keys.iter().filter(|_| level.has_cursors()) {
         let mut runs = runs_of(key, versions);
-        for run in runs.iter_mut().filter(|run| !versions.readers.of(run.last).is_empty()) {
+        let is_read = |run: &&mut Run| !versions.readers.of(run.last).is_empty();
+        for run in runs.iter_mut().filter(is_read).filter(|_| level.has_anti_dependencies()) {
             let readers = versions.readers.of(run.last).iter();
             edges.extend(readers.map(|reader| (nodes.start(*reader), count)));
             run.read = count;

@@ -133,6 +133,15 @@ impl Versions {
         inference.order_versions();
         Ok(inference.versions)
     }
+
+    /// Returns for each append the one before it in its list, and [`NONE`] for all other versions.
+    pub(super) fn previous_elements(&self, history: &History) -> Vec<u32> {
+        let mut previous = vec![NONE; self.list.len()];
+        for it in self.order.iter().filter(|_| history.objects == Objects::Lists) {
+            previous[it.after as usize] = it.before;
+        }
+        previous
+    }
 }
 
 impl Inference<'_> {

@@ -4,7 +4,7 @@
 use lincheck::Anomaly;
 
 use super::{Asked, Judged, Refusal};
-use crate::names::{Bounds, Cycles, name};
+use crate::names::{Bounds, Cycles, LevelName, name};
 
 impl Asked<'_> {
     pub(super) fn bounded(&self, bounds: Bounds) -> Result<Judged, Refusal> {
@@ -12,6 +12,11 @@ impl Asked<'_> {
         let decided = |mut answer: Judged, note: String| {
             answer.asked = Some((self.model, self.level));
             answer.report.notes.push(note);
+            if self.level == LevelName::CausalCerone && answer.is_legal() {
+                let note =
+                    "causal-cerone ignores the order of each process; --level causal keeps it";
+                answer.report.notes.push(note.to_owned());
+            }
             Ok(answer)
         };
         let (level, stronger) = (name(self.level), name(bounds.stronger));
