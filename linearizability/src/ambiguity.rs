@@ -4,10 +4,10 @@
 //! that value may still take effect. A write of unknown outcome may take effect at any later time.
 //! The verdict *legal* is then correct but weak, so it comes with a warning.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 use std::hash::BuildHasher as _;
 
-use rustc_hash::{FxBuildHasher, FxHashMap};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use crate::history::Operation;
 use crate::models::cell::CellAction;
@@ -55,30 +55,26 @@ impl Ambiguity {
     /// result contains a text that was written or appended to its key more than once.
     #[must_use]
     pub fn of_texts(history: &[Operation<KeyValueAction>]) -> Self {
-        let written = |action: &KeyValueAction| match &action.call {
+        let written = history.iter().filter_map(|it| match &it.action.call {
             KeyValueCall::Put { value }
             | KeyValueCall::Append { value }
-            | KeyValueCall::Cas { to: value, applied: true, .. } => Some(value.clone()),
+            | KeyValueCall::Cas { to: value, applied: true, .. } => Some((it.action.key, &**value)),
             KeyValueCall::Get { .. } | KeyValueCall::Delete | KeyValueCall::Cas { .. } => None,
-        };
-        let mut times: HashMap<(Token, std::sync::Arc<str>), usize> = HashMap::new();
-        for operation in history {
-            if let Some(text) = written(&operation.action) {
-                *times.entry((operation.action.key, text)).or_default() += 1;
-            }
-        }
-        let repeated: Vec<&(Token, std::sync::Arc<str>)> =
-            times.iter().filter(|(_, times)| **times > 1).map(|(text, _)| text).collect();
-        let mut by_key: HashMap<Token, Vec<&str>> = HashMap::new();
-        for (key, text) in repeated {
-            by_key.entry(*key).or_default().push(text);
-        }
+        });
+        let mut written: Vec<_> = written.map(|it| (FxBuildHasher.hash_one(it), it)).collect();
+        written.sort_unstable();
+        let repeats = written.chunk_by(|one, other| one == other).filter(|equal| equal.len() > 1);
+        let repeated: FxHashSet<(Token, &str)> = repeats.map(|equal| equal[0].1).collect();
+        let lengths: BTreeSet<usize> = repeated.iter().map(|(_, text)| text.len()).collect();
         let mut ambiguity = Self::default();
         for operation in history.iter().filter(|operation| operation.is_known()) {
             let KeyValueCall::Get { seen } = &operation.action.call else { continue };
             ambiguity.reads += 1;
-            let texts = by_key.get(&operation.action.key).map_or(&[][..], Vec::as_slice);
-            ambiguity.ambiguous += usize::from(texts.iter().any(|text| seen.contains(text)));
+            let mut pieces = lengths.iter().flat_map(|length| {
+                (0..=seen.len()).filter_map(move |start| seen.get(start..start + length))
+            });
+            let is_repeated = |piece| repeated.contains(&(operation.action.key, piece));
+            ambiguity.ambiguous += usize::from(pieces.any(is_repeated));
         }
         ambiguity
     }

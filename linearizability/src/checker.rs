@@ -14,7 +14,7 @@ use crate::meter::Meter;
 use crate::model::{Access, Model};
 use crate::progress::Progress;
 use crate::register::quick;
-use crate::search::{Limits, Outcome, Rules, Shortage, search, tiny};
+use crate::search::{Limits, Outcome, Placed, Rules, Shortage, search, tiny};
 use crate::sort;
 use crate::zone::{Finding, Zones};
 
@@ -297,10 +297,27 @@ pub(crate) fn states_before_failure<M: Model>(
     steps: u64,
 ) -> Option<(usize, Vec<M::State>)> {
     let limits = Limits { steps, deadline: None, stop: None };
-    let rules = Rules { quotient: false, ..Rules::ALL };
-    match search(part, model, rules, &limits, Meter::new(None).share()).0 {
+    let rules = Rules { quotient: false, narrow: false, ..Rules::ALL };
+    match search(part, (model, &model.initial()), rules, &limits, &Meter::new(None)).0 {
         Outcome::Illegal { position, states } => Some((position, states)),
         Outcome::Legal(_) | Outcome::Undecided { .. } => None,
+    }
+}
+
+/// Returns whether `part`, all of one key, is illegal from the state `initial`, or `None` if the budget
+/// runs out.
+pub(crate) fn is_illegal_from<M: Model>(
+    initial: &M::State,
+    part: &[Operation<M::Action>],
+    model: &M,
+    budget: &Budget,
+) -> Option<bool> {
+    let deadline = budget.time.and_then(|time| Instant::now().checked_add(time));
+    let limits = Limits { steps: budget.steps, deadline, stop: None };
+    match search(part, (model, initial), budget.rules, &limits, &Meter::new(budget.memory)).0 {
+        Outcome::Legal(_) => Some(false),
+        Outcome::Illegal { .. } => Some(true),
+        Outcome::Undecided { .. } => None,
     }
 }
 
@@ -457,6 +474,35 @@ struct Round<'a> {
 type Found<M> = Option<(Outcome<<M as Model>::State>, u64)>;
 
 impl Round<'_> {
+    /// Decides one key, without a search if its model or its clusters allow that.
+    fn decide<M: Model>(
+        &self,
+        operations: &[Operation<M::Action>],
+        model: &M,
+        limits: &Limits<'_>,
+    ) -> (Outcome<M::State>, u64) {
+        if self.rules.narrow {
+            match model.solve(operations) {
+                Some(Ok(mut order)) => {
+                    sort::by_first(&mut order);
+                    let placed =
+                        order.into_iter().map(|(point, position)| Placed { position, point });
+                    return (Outcome::Legal(placed.collect()), 0);
+                }
+                Some(Err(refutation)) => {
+                    let position = refutation.failing(operations);
+                    return (Outcome::Illegal { position, states: Vec::new() }, 0);
+                }
+                None => {}
+            }
+            if let Some((order, steps)) = clusters::linearize(operations, model, limits, self.meter)
+            {
+                return (Outcome::Legal(order), steps);
+            }
+        }
+        search(operations, (model, &model.initial()), self.rules, limits, self.meter)
+    }
+
     /// Searches all keys, until one is found illegal.
     fn search_all<M: Model>(&self, open: &[Partition<M>], model: &M) -> Vec<Found<M>> {
         let stop = AtomicBool::new(false);
@@ -470,15 +516,7 @@ impl Round<'_> {
                 let steps = if never.is_some() { CONTRADICTED_STEPS } else { u64::MAX };
                 let steps = self.steps.min(steps);
                 let limits = Limits { steps, deadline: self.deadline, stop: Some(&stop) };
-                let (operations, share) = (&partition.operations, || self.meter.share());
-                let shortcut = self
-                    .rules
-                    .narrow
-                    .then(|| clusters::linearize(operations, model, &limits, share()));
-                let mut found = match shortcut.flatten() {
-                    Some((order, steps)) => (Outcome::Legal(order), steps),
-                    None => search(operations, model, self.rules, &limits, share()),
-                };
+                let mut found = self.decide(&partition.operations, model, &limits);
                 if let (Some(position), Outcome::Undecided { .. }) = (never, &found.0) {
                     found.0 = Outcome::Illegal { position, states: Vec::new() };
                 }

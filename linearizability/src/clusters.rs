@@ -16,7 +16,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::history::Operation;
-use crate::meter::Share;
+use crate::meter::Meter;
 use crate::model::{Access, Model};
 use crate::models::cell::{Cell, CellAction, Condition, PutIfOutcome};
 use crate::search::{Limits, Outcome, Placed, Rules, search};
@@ -35,7 +35,7 @@ pub(crate) fn linearize<M: Model>(
     operations: &[Operation<M::Action>],
     model: &M,
     limits: &Limits<'_>,
-    memory: Share<'_>,
+    meter: &Meter,
 ) -> Option<(Vec<Placed>, u64)> {
     let deletes = |it: &Operation<M::Action>| model.access(&it.action) == Access::Write(None);
     if !operations.iter().any(deletes) {
@@ -48,7 +48,9 @@ pub(crate) fn linearize<M: Model>(
     let (merged, members) = merge(operations.len(), &operation)?;
     let steps = limits.steps.min(STEPS_PER_OPERATION * operations.len() as u64);
     let limits = Limits { steps, ..*limits };
-    let (Outcome::Legal(order), steps) = search(&merged, &Cell, Rules::ALL, &limits, memory) else {
+    let (Outcome::Legal(order), steps) =
+        search(&merged, (&Cell, &None), Rules::ALL, &limits, meter)
+    else {
         return None;
     };
     let (mut placed, mut state, mut point) = (Vec::new(), model.initial(), 0);

@@ -103,7 +103,11 @@ pub use checker::{
 };
 pub use history::Operation;
 pub use limits::ResourceLimits;
-pub use model::{Access, Model, ModelFormatter, Nature, Perform, Quotient};
+pub use meter::set_memory_short;
+pub use model::{
+    Access, Foresight, Guide, Lead, Model, ModelFormatter, Nature, Perform, Quotient, Refutation,
+    Solution,
+};
 pub use models::cell::{Cell, CellAction, CellCall, Condition, PutIfOutcome};
 pub use models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
 pub use report::{Anomaly, Counterexample, Dependency, Explanation, Finding, Report};

@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::checker::Budget;
+use crate::meter::is_memory_short;
 use crate::search::Shortage;
 
 /// The number of entries or operations between two checks of the time and memory limits.
@@ -67,7 +68,7 @@ impl ResourceLimits {
         if self.left() == Some(Duration::ZERO) {
             return Err(Shortage::Time);
         }
-        if self.bytes_left() == Some(0) {
+        if is_memory_short() || self.bytes_left() == Some(0) {
             return Err(Shortage::Memory);
         }
         Ok(())

@@ -3,7 +3,21 @@
 //! Each search reports the capacity of its own tables after every return that it processes. The
 //! input, the reader's text and the stack are not counted.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+static IS_SHORT: AtomicBool = AtomicBool::new(false);
+
+/// Says whether the process is short of memory. While it is, every check in it gives up as undecided.
+///
+/// A check can count only its own tables, and not what a model's states own. A program that must keep a
+/// limit therefore watches its own size, and calls this.
+pub fn set_memory_short(is_short: bool) {
+    IS_SHORT.store(is_short, Ordering::Relaxed);
+}
+
+pub(crate) fn is_memory_short() -> bool {
+    IS_SHORT.load(Ordering::Relaxed)
+}
 
 /// Bytes held by all searches of a check.
 #[derive(Debug)]
@@ -52,6 +66,9 @@ impl Share<'_> {
     /// the limit.
     pub(crate) fn holds(&mut self, bytes: usize) -> bool {
         let bytes = bytes as u64;
+        if is_memory_short() {
+            return false;
+        }
         if bytes == self.held {
             return true;
         }

@@ -61,6 +61,66 @@ pub enum Access {
 /// A function that maps equivalent states to one representative. See [`Model::quotient`].
 pub type Quotient<S> = Box<dyn Fn(S) -> S>;
 
+/// The writes that can help an operation to take effect in some state. See [`Model::guide`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lead<A> {
+    /// No write needs to come first.
+    Nothing,
+    /// The operation is illegal in this state, and in every state that can follow.
+    Hopeless,
+    /// Only this action needs to be tried next.
+    Only(A),
+    /// Any write may need to come first.
+    Any,
+}
+
+/// A function of a state, a pending action, and whether that action is the one that returns now. See
+/// [`Model::guide`].
+pub type Guide<S, A> = Box<dyn Fn(&S, &A, bool) -> Lead<A>>;
+
+/// What a model can tell the search in advance about a partition. See [`Model::foresee`].
+#[derive(Clone, Debug)]
+pub struct Foresight<A> {
+    /// Operations that the search adds, and leaves out of its order again. They must not change which
+    /// orders are legal. The `index` of each is the position of the operation to blame if it fails.
+    pub implied: Vec<Operation<A>>,
+    /// The position of an operation of unknown outcome, and a time after which it is of no use. That
+    /// time is not before its invocation.
+    pub expiries: Vec<(usize, u64)>,
+    /// Whether a legal order may need an operation after its expiry. The search then keeps the expiries
+    /// only in its first attempt.
+    pub is_guess: bool,
+}
+
+impl<A> Default for Foresight<A> {
+    fn default() -> Self {
+        Self { implied: Vec::new(), expiries: Vec::new(), is_guess: false }
+    }
+}
+
+/// The result of [`Model::solve`]: why the operations are illegal, or else the moment and the position
+/// of each one that takes effect. Operations with equal moments take effect in the order of the list.
+pub type Solution<A> = Result<Vec<(u64, usize)>, Refutation<A>>;
+
+/// A reason why the operations of a key are not linearizable.
+#[derive(Clone, Debug)]
+pub struct Refutation<A> {
+    /// The positions of the operations that show the violation. At least one has returned.
+    pub positions: Vec<usize>,
+    /// The explanation. `{0}` stands for the first of `positions`, and `{?}` for `action`.
+    pub reason: String,
+    /// An action that the explanation mentions, and that need not be in the history.
+    pub action: Option<A>,
+}
+
+impl<A> Refutation<A> {
+    /// Returns the position of the operation that returned last.
+    pub(crate) fn failing(&self, partition: &[Operation<A>]) -> usize {
+        let last = self.positions.iter().max_by_key(|at| partition[**at].returned);
+        *last.expect("a refutation names an operation")
+    }
+}
+
 /// The sequential specification of the object that a history is checked against.
 ///
 /// Keys are independent objects: a history is linearizable exactly when its part for each key is
@@ -117,6 +177,38 @@ pub trait Model: Sync {
     /// The function must be a bisimulation. A state and its image must allow the same actions of
     /// the partition, and after each such action the two resulting states must have the same image.
     fn quotient(&self, _partition: &[Operation<Self::Action>]) -> Option<Quotient<Self::State>> {
+        None
+    }
+
+    /// Decides the operations of one key without a search, or returns `None` if it cannot.
+    fn solve(&self, _partition: &[Operation<Self::Action>]) -> Option<Solution<Self::Action>> {
+        None
+    }
+
+    /// Returns a function that spares the search the orders of total actions that commute.
+    ///
+    /// When an operation returns, the search then tries a total action before it only if the action is a
+    /// [`Lead`] of that operation, or of a pending operation that is not total. An implementation must
+    /// guarantee that all other total actions can as well take effect afterwards.
+    fn guide(
+        &self,
+        _partition: &[Operation<Self::Action>],
+    ) -> Option<Guide<Self::State, Self::Action>> {
+        None
+    }
+
+    /// Looks ahead in the operations of one key, which starts in the state `initial`.
+    fn foresee(
+        &self,
+        _initial: &Self::State,
+        _partition: &[Operation<Self::Action>],
+    ) -> Foresight<Self::Action> {
+        Foresight::default()
+    }
+
+    /// Returns the state after `action`, if only one is possible. A search can then start there, which
+    /// finds and explains a violation late in a long history.
+    fn reveals(&self, _action: &Self::Action) -> Option<Self::State> {
         None
     }
 

@@ -16,6 +16,7 @@ mod initial_values;
 mod jepsen_detection;
 mod jepsen_files;
 mod logs;
+mod long_histories;
 mod mutants;
 mod own_models;
 mod pairs;

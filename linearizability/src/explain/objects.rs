@@ -1,15 +1,16 @@
 //! Formats sets, queues, mutexes and counters.
 
-use std::collections::{BTreeSet, VecDeque};
-
 use crate::history::Operation;
 use crate::model::ModelFormatter;
 use crate::models::counter::{Counter, CounterAction, CounterCall};
 use crate::models::mutex::{Mutex, MutexAction, MutexCall};
-use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
-use crate::models::set::{Set, SetAction, SetCall};
+use crate::models::queue::{Queue, QueueAction, QueueCall, Taken, Waiting};
+use crate::models::set::{Elements, Set, SetAction, SetCall};
 use crate::models::unordered_queue::{UnorderedAction, UnorderedQueue};
 use crate::token::{Names, Token};
+
+/// The most elements that are shown of a set or a queue.
+const LISTED_MAX: usize = 32;
 
 /// Formats objects whose values are plain tokens.
 #[derive(Clone, Copy, Debug)]
@@ -23,8 +24,10 @@ impl ObjectFormatter<'_> {
         self.names.show(token).to_string()
     }
 
-    fn list<'a>(self, tokens: impl IntoIterator<Item = &'a Token>) -> String {
-        let shown: Vec<String> = tokens.into_iter().map(|token| self.show(*token)).collect();
+    /// Lists the first elements only, because a page shows a state for each operation.
+    fn list(self, mut tokens: impl Iterator<Item = Token>) -> String {
+        let mut shown: Vec<_> = tokens.by_ref().take(LISTED_MAX).map(|it| self.show(it)).collect();
+        shown.extend(tokens.next().map(|_| "..".to_owned()));
         format!("[{}]", shown.join(" "))
     }
 }
@@ -41,12 +44,12 @@ impl ModelFormatter<Set> for ObjectFormatter<'_> {
                 format!("contains {} -> {seen}", self.show(*value))
             }
             SetCall::Read { .. } if !operation.is_known() => "read -> ?".to_owned(),
-            SetCall::Read { seen } => format!("read -> {}", self.list(seen)),
+            SetCall::Read { seen } => format!("read -> {}", self.list(seen.iter())),
         }
     }
 
-    fn state(&self, state: &BTreeSet<Token>) -> String {
-        self.list(state)
+    fn state(&self, state: &Elements) -> String {
+        self.list(state.iter())
     }
 
     fn key(&self, key: &Token) -> String {
@@ -68,8 +71,8 @@ impl ModelFormatter<Queue> for ObjectFormatter<'_> {
         }
     }
 
-    fn state(&self, state: &VecDeque<Token>) -> String {
-        self.list(state)
+    fn state(&self, state: &Waiting) -> String {
+        self.list(state.iter())
     }
 
     fn key(&self, key: &Token) -> String {
@@ -139,10 +142,7 @@ impl ModelFormatter<UnorderedQueue> for UnorderedQueueFormatter<'_> {
     }
 
     fn state(&self, state: &Vec<Token>) -> String {
-        ModelFormatter::<Queue>::state(
-            &ObjectFormatter { names: self.0 },
-            &state.iter().copied().collect(),
-        )
+        ObjectFormatter { names: self.0 }.list(state.iter().copied())
     }
 
     fn key(&self, (key, value): &(Token, Option<Token>)) -> String {

@@ -1,8 +1,6 @@
 //! The dialects for sets, queues, mutexes and counters. The key may be omitted if the history has
 //! only one object.
 
-use std::collections::BTreeSet;
-
 use super::Problem;
 use super::datum::Datum;
 use super::dialect::{Dialect, failed, key_or_only, not_failed, same_value, token, unknown_f};
@@ -10,7 +8,7 @@ use super::record::Record;
 use crate::models::counter::{CounterAction, CounterCall};
 use crate::models::mutex::{MutexAction, MutexCall};
 use crate::models::queue::{QueueAction, QueueCall, Taken};
-use crate::models::set::{SetAction, SetCall};
+use crate::models::set::{Elements, SetAction, SetCall};
 use crate::token::{Names, Token};
 
 /// The operations of [`Set`](crate::models::set::Set).
@@ -48,7 +46,7 @@ impl Dialect for Sets {
             Some("contains") => {
                 SetCall::Contains { value: token(record, "value", names)?, seen: false }
             }
-            Some("read") => SetCall::Read { seen: BTreeSet::new() },
+            Some("read") => SetCall::Read { seen: Elements::default() },
             _ => return Err(unknown_f(record, self.expected())),
         };
         Ok(SetAction { key: self.key(record, names)?, call })
@@ -74,15 +72,18 @@ impl Dialect for Sets {
             SetCall::Read { .. } => {
                 let wrong = || record.wrong("value", "the elements, [..]");
                 let members = record.value.as_ref().and_then(Datum::elements).ok_or_else(wrong)?;
-                let mut seen = BTreeSet::new();
-                for member in members {
-                    // A set cannot hold an element twice. Turn a duplicate into an element that no
-                    // operation can have added, so that the read is illegal.
-                    if !seen.insert(member.any_token(names).ok_or_else(wrong)?) {
-                        seen.insert(names.token_of_notation(format!("{member} (again)")));
-                    }
+                let token = |(member, at): (&Datum, usize)| Some((member.any_token(names)?, at));
+                let tokens: Option<Vec<_>> = members.iter().zip(0..).map(token).collect();
+                let mut tokens = tokens.ok_or_else(wrong)?;
+                tokens.sort_unstable();
+                // A set cannot hold an element twice. Turn a duplicate into an element that no
+                // operation can have added, so that the read is illegal.
+                let twice = tokens.windows(2).filter(|pair| pair[0].0 == pair[1].0);
+                let again = twice
+                    .map(|pair| names.token_of_notation(format!("{} (again)", members[pair[0].1])));
+                SetCall::Read {
+                    seen: tokens.iter().map(|(token, _)| *token).chain(again).collect(),
                 }
-                SetCall::Read { seen }
             }
         };
         Ok(SetAction { key: asked.key, call })

@@ -131,7 +131,7 @@ impl Converge for SetAction {
         match &self.call {
             SetCall::Add { value } => Deed::Write { element: Some(*value), value: Some(*value) },
             SetCall::Remove { value } => Deed::Write { element: Some(*value), value: None },
-            SetCall::Read { seen } if known => Deed::Read(seen.clone()),
+            SetCall::Read { seen } if known => Deed::Read(seen.iter().collect()),
             SetCall::Read { .. } | SetCall::Contains { .. } => Deed::Nothing,
         }
     }

@@ -1,7 +1,10 @@
 //! A model with one counter for each key. An operation either adds a number, possibly returning the
 //! new sum, or reads the sum. Every counter starts at 0 and never wraps.
 
-use crate::model::{Model, Nature};
+use std::cmp::Ordering;
+
+use crate::history::Operation;
+use crate::model::{Guide, Lead, Model, Nature};
 use crate::token::Token;
 
 /// Counters; see the [module](self).
@@ -63,6 +66,36 @@ impl Model for Counter {
             CounterCall::Add { amount: 0, .. } | CounterCall::Read { .. } => Nature::Pure,
             CounterCall::Add { sum: None, .. } => Nature::Total,
             CounterCall::Add { sum: Some(_), .. } => Nature::Partial,
+        }
+    }
+
+    /// Adds without a sum commute, so they are needed only to reach a sum that an operation reports.
+    fn guide(&self, partition: &[Operation<CounterAction>]) -> Option<Guide<i128, CounterAction>> {
+        let has = |sign: i64| {
+            let is_such =
+                |call| matches!(call, CounterCall::Add { amount, .. } if amount.signum() == sign);
+            partition.iter().any(|it| is_such(it.action.call))
+        };
+        let (rises, falls) = (has(1), has(-1));
+        Some(Box::new(move |state, goal, _| {
+            let needed = match goal.call {
+                CounterCall::Add { sum: None, .. } => return Lead::Nothing,
+                CounterCall::Add { amount, sum: Some(sum) } => i128::from(sum) - i128::from(amount),
+                CounterCall::Read { seen } => i128::from(seen),
+            };
+            match needed.cmp(state) {
+                Ordering::Equal => Lead::Nothing,
+                Ordering::Greater if rises => Lead::Any,
+                Ordering::Less if falls => Lead::Any,
+                Ordering::Greater | Ordering::Less => Lead::Hopeless,
+            }
+        }))
+    }
+
+    fn reveals(&self, action: &CounterAction) -> Option<i128> {
+        match action.call {
+            CounterCall::Add { sum, .. } => sum.map(i128::from),
+            CounterCall::Read { seen } => Some(i128::from(seen)),
         }
     }
 

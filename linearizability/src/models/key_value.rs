@@ -8,10 +8,12 @@
 //! texts are therefore merged into one state ([`Observed`]). Otherwise every order of concurrent
 //! appends would be a separate state.
 
+mod unknown;
+
 use std::sync::Arc;
 
 use crate::history::Operation;
-use crate::model::{Model, Nature, Quotient};
+use crate::model::{Foresight, Model, Nature, Quotient};
 use crate::token::Token;
 
 /// Key-value pairs; see the [module](self).
@@ -58,41 +60,69 @@ pub enum KeyValueCall {
     },
 }
 
+impl KeyValueCall {
+    /// Returns the text that the call reads or compares with.
+    const fn compared(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Get { seen: text } | Self::Cas { from: text, .. } => Some(text),
+            Self::Put { .. } | Self::Append { .. } | Self::Delete => None,
+        }
+    }
+}
+
 /// The texts that the operations of a partition read or compare with.
 #[derive(Clone, Debug)]
 pub struct Observed {
     /// The texts, sorted and without duplicates.
     texts: Vec<Arc<str>>,
+    /// The [`head`] of each text. A search in these numbers touches much less memory.
+    heads: Vec<u128>,
     /// The representative of all hopeless texts, which is itself hopeless.
     hopeless: Arc<str>,
+}
+
+/// Returns the first 16 bytes of a text as a number, which sorts as the text does.
+fn head(text: &str) -> u128 {
+    let (mut bytes, length) = ([0; 16], text.len().min(16));
+    bytes[..length].copy_from_slice(&text.as_bytes()[..length]);
+    u128::from_be_bytes(bytes)
 }
 
 impl Observed {
     /// Collects the texts that these calls read or compare with.
     pub fn of<'a>(calls: impl Iterator<Item = &'a KeyValueCall>) -> Self {
-        let mut texts: Vec<Arc<str>> = calls
-            .filter_map(|call| match call {
-                KeyValueCall::Get { seen } => Some(seen.clone()),
-                KeyValueCall::Cas { from, .. } => Some(from.clone()),
-                KeyValueCall::Put { .. } | KeyValueCall::Append { .. } | KeyValueCall::Delete => {
-                    None
-                }
-            })
-            .collect();
+        let mut texts: Vec<_> =
+            calls.filter_map(KeyValueCall::compared).map(|it| (head(it), it)).collect();
         texts.sort_unstable();
         texts.dedup();
-        // A text that is longer than all observed texts cannot be a prefix of any of them.
-        let length = texts.iter().map(|text| text.len()).max().map_or(0, |longest| longest + 1);
-        Self { texts, hopeless: "?".repeat(length).into() }
+        let (heads, texts): (_, Vec<_>) =
+            texts.into_iter().map(|(head, it)| (head, it.clone())).unzip();
+        // Every comparison with the representative is quick if its first character decides it.
+        let mut observed = Self { texts, heads, hopeless: "".into() };
+        let mut letters = (char::MIN..=char::MAX).map(|letter| letter.to_string());
+        let longer = || "?".repeat(observed.texts.iter().map(|it| it.len()).sum::<usize>() + 1);
+        observed.hopeless = letters.find(|it| !observed.has_hope(it)).unwrap_or_else(longer).into();
+        observed
     }
 
     /// Returns `text` unchanged, or the representative of all hopeless texts if `text` is hopeless.
     #[must_use]
     pub fn image(&self, text: Arc<str>) -> Arc<str> {
-        let at = self.texts.partition_point(|other| **other < *text);
+        let has_hope = !text.starts_with(&*self.hopeless) && self.has_hope(&text);
+        if has_hope { text } else { self.hopeless.clone() }
+    }
+
+    fn has_hope(&self, text: &str) -> bool {
+        let own = head(text);
+        let first = self.heads.partition_point(|other| *other < own);
+        let mut alike = 1;
+        while self.heads.get(first + alike) == Some(&own) {
+            alike *= 2;
+        }
+        let near = &self.texts[first..self.texts.len().min(first + alike)];
+        let at = first + near.partition_point(|other| **other < *text);
         // In sorted order, the texts that start with `text` are contiguous and begin at `at`.
-        let hope = self.texts.get(at).is_some_and(|next| next.starts_with(&*text));
-        if hope { text } else { self.hopeless.clone() }
+        self.texts.get(at).is_some_and(|next| next.starts_with(text))
     }
 }
 
@@ -134,6 +164,28 @@ impl Model for KeyValue {
     fn quotient(&self, partition: &[Operation<KeyValueAction>]) -> Option<Quotient<Arc<str>>> {
         let observed = Observed::of(partition.iter().map(|operation| &operation.action.call));
         Some(Box::new(move |text| observed.image(text)))
+    }
+
+    fn narrow(&self, partition: &mut Vec<Operation<KeyValueAction>>) {
+        unknown::narrow(partition);
+    }
+
+    fn foresee(
+        &self,
+        initial: &Arc<str>,
+        partition: &[Operation<KeyValueAction>],
+    ) -> Foresight<KeyValueAction> {
+        unknown::expiries(initial, partition)
+    }
+
+    fn reveals(&self, action: &KeyValueAction) -> Option<Arc<str>> {
+        match &action.call {
+            KeyValueCall::Get { seen: text }
+            | KeyValueCall::Put { value: text }
+            | KeyValueCall::Cas { to: text, applied: true, .. } => Some(text.clone()),
+            KeyValueCall::Delete => Some(self.initial()),
+            KeyValueCall::Append { .. } | KeyValueCall::Cas { .. } => None,
+        }
     }
 
     fn depends(&self, dependent: &KeyValueAction, writer: &KeyValueAction) -> bool {

@@ -11,4 +11,5 @@ pub mod preset;
 pub mod queue;
 pub mod set;
 pub mod siblings;
+mod trie;
 pub mod unordered_queue;

@@ -2,7 +2,7 @@
 
 use super::cell::{Cell, CellAction};
 use crate::history::Operation;
-use crate::model::{Access, Model, ModelFormatter, Nature, Quotient};
+use crate::model::{Access, Foresight, Guide, Model, ModelFormatter, Nature, Quotient};
 use crate::token::Token;
 
 type Prelude<A> = Box<dyn Fn(Token) -> A + Send + Sync>;
@@ -88,6 +88,22 @@ impl<M: Model<Key = Token>> Model for Preset<M> {
 
     fn quotient(&self, partition: &[Operation<M::Action>]) -> Option<Quotient<M::State>> {
         self.model.quotient(partition)
+    }
+
+    fn guide(&self, partition: &[Operation<M::Action>]) -> Option<Guide<M::State, M::Action>> {
+        self.model.guide(partition)
+    }
+
+    fn foresee(
+        &self,
+        initial: &M::State,
+        partition: &[Operation<M::Action>],
+    ) -> Foresight<M::Action> {
+        self.model.foresee(initial, partition)
+    }
+
+    fn reveals(&self, action: &M::Action) -> Option<M::State> {
+        self.model.reveals(action)
     }
 
     fn depends(&self, dependent: &M::Action, writer: &M::Action) -> bool {

@@ -1,11 +1,13 @@
 //! A model with one FIFO queue for each key. Every queue starts empty.
 //!
-//! The state is the whole queue. Concurrent enqueues whose values have not been dequeued yet may be
-//! in any order, and each order is a separate state. The check is therefore slow with many clients.
+//! A queue of distinct values needs no search. With repeated values, each order of the concurrent
+//! enqueues whose values are still in the queue is a separate state, so the search can be slow.
 
-use std::collections::VecDeque;
+pub(super) mod distinct;
 
-use crate::model::{Model, Nature};
+use super::trie::Trie;
+use crate::history::Operation;
+use crate::model::{Model, Nature, Solution};
 use crate::token::Token;
 
 /// Queues; see the [module](self).
@@ -47,35 +49,47 @@ pub enum Taken {
     Unknown,
 }
 
+/// The values in a queue, as an immutable list whose copies share their memory.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Waiting(Trie<Token>);
+
+impl Waiting {
+    /// Iterates over the values, from the first to the last.
+    pub fn iter(&self) -> impl Iterator<Item = Token> {
+        self.0.iter().map(|(_, value)| value)
+    }
+}
+
 impl Model for Queue {
     type Action = QueueAction;
-    type State = VecDeque<Token>;
+    type State = Waiting;
     type Key = Token;
 
     fn key(&self, action: &QueueAction) -> Token {
         action.key
     }
 
-    fn initial(&self) -> VecDeque<Token> {
-        VecDeque::new()
+    fn initial(&self) -> Waiting {
+        Waiting(Trie::Empty)
     }
 
-    fn step(&self, state: &VecDeque<Token>, action: &QueueAction) -> Option<VecDeque<Token>> {
-        let first = state.front().copied();
-        let fits = match action.call {
-            QueueCall::Enqueue { .. } | QueueCall::Dequeue { taken: Taken::Unknown } => true,
-            QueueCall::Dequeue { taken: Taken::Value(value) } => first == Some(value),
-            QueueCall::Dequeue { taken: Taken::Nothing } => first.is_none(),
+    fn step(&self, Waiting(values): &Waiting, action: &QueueAction) -> Option<Waiting> {
+        let taken = match action.call {
+            QueueCall::Dequeue { taken } => taken,
+            QueueCall::Enqueue { value } => {
+                let place = values.end(1).map_or(0, |(last, _)| last + 1);
+                return Some(Waiting(values.with(place, Some(value))));
+            }
         };
-        if !fits {
-            return None;
+        match values.end(0) {
+            None => matches!(taken, Taken::Nothing | Taken::Unknown).then(|| self.initial()),
+            Some((place, first)) => (taken == Taken::Value(first) || taken == Taken::Unknown)
+                .then(|| Waiting(values.with(place, None))),
         }
-        let mut state = state.clone();
-        match action.call {
-            QueueCall::Enqueue { value } => state.push_back(value),
-            QueueCall::Dequeue { .. } => drop(state.pop_front()),
-        }
-        Some(state)
+    }
+
+    fn solve(&self, partition: &[Operation<QueueAction>]) -> Option<Solution<QueueAction>> {
+        distinct::solve(partition, |action| action.call, true)
     }
 
     fn nature(&self, action: &QueueAction) -> Nature {

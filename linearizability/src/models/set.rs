@@ -1,10 +1,13 @@
 //! A model with one set for each key, with add, remove, contains and read. Every set starts empty.
-//!
-//! The state is the whole set, so this model suits sets of hundreds of elements, not millions.
 
-use std::collections::BTreeSet;
+mod elements;
+mod growing;
+mod races;
 
-use crate::model::{Model, Nature};
+pub use elements::Elements;
+
+use crate::history::Operation;
+use crate::model::{Foresight, Guide, Lead, Model, Nature, Solution};
 use crate::token::Token;
 
 /// Sets; see the [module](self).
@@ -43,40 +46,67 @@ pub enum SetCall {
     /// Read all elements.
     Read {
         /// The result of the read. Meaningless if the outcome is unknown.
-        seen: BTreeSet<Token>,
+        seen: Elements,
     },
 }
 
 impl Model for Set {
     type Action = SetAction;
-    type State = BTreeSet<Token>;
+    type State = Elements;
     type Key = Token;
 
     fn key(&self, action: &SetAction) -> Token {
         action.key
     }
 
-    fn initial(&self) -> BTreeSet<Token> {
-        BTreeSet::new()
+    fn initial(&self) -> Elements {
+        Elements::default()
     }
 
-    fn step(&self, state: &BTreeSet<Token>, action: &SetAction) -> Option<BTreeSet<Token>> {
+    fn step(&self, state: &Elements, action: &SetAction) -> Option<Elements> {
         match &action.call {
-            SetCall::Add { value } => {
-                let mut state = state.clone();
-                state.insert(*value);
-                Some(state)
-            }
-            SetCall::Remove { value } => {
-                let mut state = state.clone();
-                state.remove(value);
-                Some(state)
-            }
+            SetCall::Add { value } => Some(state.with(*value, true)),
+            SetCall::Remove { value } => Some(state.with(*value, false)),
             SetCall::Contains { value, seen } => {
-                (state.contains(value) == *seen).then(|| state.clone())
+                (state.contains(*value) == *seen).then(|| state.clone())
             }
             SetCall::Read { seen } => (seen == state).then(|| state.clone()),
         }
+    }
+
+    fn solve(&self, partition: &[Operation<SetAction>]) -> Option<Solution<SetAction>> {
+        growing::solve(partition)
+    }
+
+    /// Writes of different elements commute. So a write is needed only for the element of the operation
+    /// that returns, or to reach what a read saw, and the elements of a read can change in any one order.
+    fn guide(&self, _: &[Operation<SetAction>]) -> Option<Guide<Elements, SetAction>> {
+        Some(Box::new(|state, goal, is_returning| {
+            let value = match &goal.call {
+                SetCall::Read { seen } => match seen.difference(state) {
+                    Some(value) => value,
+                    None => return Lead::Any,
+                },
+                _ if !is_returning => return Lead::Nothing,
+                SetCall::Add { value }
+                | SetCall::Remove { value }
+                | SetCall::Contains { value, .. } => *value,
+            };
+            let call = if state.contains(value) {
+                SetCall::Remove { value }
+            } else {
+                SetCall::Add { value }
+            };
+            Lead::Only(SetAction { key: goal.key, call })
+        }))
+    }
+
+    fn foresee(&self, _: &Elements, partition: &[Operation<SetAction>]) -> Foresight<SetAction> {
+        Foresight { implied: races::settlements(partition), ..Foresight::default() }
+    }
+
+    fn reveals(&self, action: &SetAction) -> Option<Elements> {
+        if let SetCall::Read { seen } = &action.call { Some(seen.clone()) } else { None }
     }
 
     fn nature(&self, action: &SetAction) -> Nature {

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use super::queue::{QueueAction, QueueCall, Taken};
+use super::queue::{QueueAction, QueueCall, Taken, distinct};
 use crate::history::Operation;
-use crate::model::{Model, Nature, Perform};
+use crate::model::{Model, Nature, Perform, Solution};
 use crate::token::Token;
 
 /// Unordered queues; see the [module](self).
@@ -69,6 +69,10 @@ impl Model for UnorderedQueue {
             QueueCall::Dequeue { taken: Taken::Nothing } => state.is_empty().then(Vec::new),
             QueueCall::Dequeue { taken: Taken::Unknown } => (!state.is_empty()).then(|| without(0)),
         }
+    }
+
+    fn solve(&self, partition: &[Operation<UnorderedAction>]) -> Option<Solution<UnorderedAction>> {
+        distinct::solve(partition, |action| action.0.call, false)
     }
 
     fn nature(&self, action: &UnorderedAction) -> Nature {

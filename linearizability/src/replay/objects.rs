@@ -25,7 +25,7 @@ impl Perform for SetAction {
                 true
             }
             SetCall::Contains { value, seen } => *seen == set.contains(value),
-            SetCall::Read { seen } => seen == set,
+            SetCall::Read { seen } => seen.iter().eq(set.iter().copied()),
         }
     }
 }

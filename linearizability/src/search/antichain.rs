@@ -17,6 +17,9 @@ pub(crate) struct Configuration<const W: usize> {
     /// Whether the last step was idle, so that a constant write after it would erase all that it
     /// achieved (rule 5). Only meaningful while a return is being processed.
     pub(crate) idle: bool,
+    /// Whether the last steps only led toward an operation that is not met yet (rule 9). False
+    /// between returns.
+    pub(crate) underway: bool,
     /// Whether the configuration is still a member of its antichain. False once it has been
     /// dropped.
     pub(crate) live: bool,
@@ -30,7 +33,7 @@ const ROOM_FIRST: usize = 16;
 
 /// A set of configurations of which none dominates another. Members never move, so a search can
 /// iterate by index while the set grows.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Antichain<const W: usize> {
     members: Vec<Configuration<W>>,
     /// The number of unknown operations of each kind that each member has used, stored as one row
@@ -46,6 +49,15 @@ pub(crate) struct Antichain<const W: usize> {
     live: usize,
     /// Whether dominated configurations are dropped. If false, only duplicates are.
     dominance: bool,
+}
+
+/// A copy must be cleared before anything is inserted. It lacks the index by state, whose size depends
+/// on the number of states and would make each checkpoint of a long search slow.
+impl<const W: usize> Clone for Antichain<W> {
+    fn clone(&self) -> Self {
+        let (members, used) = (self.members.clone(), self.used.clone());
+        Self { members, used, last: Vec::new(), before: Vec::new(), ..*self }
+    }
 }
 
 impl<const W: usize> Antichain<W> {
@@ -169,9 +181,9 @@ impl<const W: usize> Antichain<W> {
     pub(crate) fn widened<const V: usize>(&self) -> Antichain<V> {
         let mut wider = Antichain::new(self.kinds, self.dominance);
         for (place, member) in self.iter() {
-            let Configuration { state, trace, unmet, available, idle, live } = *member;
+            let Configuration { state, trace, unmet, available, idle, underway, live } = *member;
             let (unmet, available) = (unmet.widened(), available.widened());
-            let member = Configuration { state, trace, unmet, available, idle, live };
+            let member = Configuration { state, trace, unmet, available, idle, underway, live };
             wider.insert(member, self.used(place));
         }
         wider
@@ -220,6 +232,14 @@ impl<const W: usize> Antichain<W> {
         }
     }
 
+    /// Drops the members for which `keep` is false.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Configuration<W>) -> bool) {
+        for member in self.members.iter_mut().filter(|member| member.live) {
+            member.live = keep(member);
+            self.live -= usize::from(!member.live);
+        }
+    }
+
     /// Keeps the `count` cheapest members.
     pub(crate) fn keep_cheapest(&mut self, count: usize, weights: &[u32]) {
         let mut costs: Vec<(u64, usize)> =
@@ -256,6 +276,9 @@ fn is_at_least<const W: usize>(
     (other, other_used): (&Configuration<W>, &[u32]),
     dominance: bool,
 ) -> bool {
+    if one.underway && !other.underway {
+        return false;
+    }
     if !dominance {
         return one.unmet == other.unmet
             && one.available == other.available
@@ -288,6 +311,7 @@ mod tests {
                 available: slots(mixed >> 6),
                 trace: number,
                 idle: false,
+                underway: false,
                 live: true,
             };
             (configuration, [mixed >> 10])

@@ -2,7 +2,7 @@
 
 use std::hash::Hash;
 
-use crate::model::{Access, Model, Nature, Quotient};
+use crate::model::{Access, Guide, Lead, Model, Nature, Quotient};
 use crate::numbering::Numbering;
 
 /// The result of a step whose action is illegal.
@@ -15,7 +15,7 @@ const UNKNOWN: u32 = u32::MAX - 1;
 const ROWS_BYTES_MAX: usize = 4 << 20;
 
 /// The maximum number of slots in the lossy cache for the states that have no row.
-const RECENT_MAX: usize = 1 << 16;
+const RECENT_MAX: usize = 1 << 13;
 
 /// The initial capacity for states. Most histories need no more.
 const STATES: usize = 16;
@@ -27,6 +27,23 @@ pub(crate) trait Stepper {
 
     /// Returns the number of bytes allocated, as far as it is known.
     fn bytes(&self) -> usize;
+
+    /// Asks the model's [guide](Model::guide) about a pending action.
+    fn lead(&self, _state: u32, _goal: u32, _is_returning: bool) -> Lead<u32> {
+        Lead::Any
+    }
+}
+
+/// The [`Stepper`] of a history that is known in advance.
+pub(crate) trait Foreknown: Stepper {
+    /// The state that an action [reveals](Model::reveals).
+    fn revealed(&mut self, action: u32) -> Option<u32>;
+
+    /// Returns how many states have a number.
+    fn states(&self) -> usize;
+
+    /// Keeps only these states, and renumbers each to its index in the slice.
+    fn keep(&mut self, states: &[u32]);
 }
 
 impl<T: Stepper + ?Sized> Stepper for &mut T {
@@ -36,6 +53,10 @@ impl<T: Stepper + ?Sized> Stepper for &mut T {
 
     fn bytes(&self) -> usize {
         (**self).bytes()
+    }
+
+    fn lead(&self, state: u32, goal: u32, is_returning: bool) -> Lead<u32> {
+        (**self).lead(state, goal, is_returning)
     }
 }
 
@@ -62,6 +83,7 @@ pub(crate) struct Interned<'a, M: Model> {
     model: &'a M,
     /// The function that maps each state to its representative before it is numbered.
     quotient: Option<Quotient<M::State>>,
+    guide: Option<Guide<M::State, M::Action>>,
     actions: Numbering<&'a M::Action>,
     states: Numbering<M::State>,
 }
@@ -69,11 +91,14 @@ pub(crate) struct Interned<'a, M: Model> {
 impl<'a, M: Model> Interned<'a, M> {
     pub(crate) fn new(
         model: &'a M,
+        initial: M::State,
         actions: Numbering<&'a M::Action>,
         quotient: Option<Quotient<M::State>>,
+        guide: Option<Guide<M::State, M::Action>>,
     ) -> Self {
-        let mut interned = Self { model, quotient, actions, states: Numbering::with_room(STATES) };
-        interned.number(model.initial());
+        let states = Numbering::with_room(STATES);
+        let mut interned = Self { model, quotient, guide, actions, states };
+        interned.number(initial);
         interned
     }
 
@@ -108,6 +133,31 @@ impl<M: Model> Stepper for Interned<'_, M> {
         // Heap memory that a state owns is not counted, because it is shared or its size is
         // unknown.
         self.states.bytes() + self.actions.bytes()
+    }
+
+    fn lead(&self, state: u32, goal: u32, is_returning: bool) -> Lead<u32> {
+        let Some(guide) = &self.guide else { return Lead::Any };
+        match guide(self.state(state), self.actions.things()[goal as usize], is_returning) {
+            Lead::Only(action) => self.actions.find(&&action).map_or(Lead::Nothing, Lead::Only),
+            Lead::Nothing => Lead::Nothing,
+            Lead::Hopeless => Lead::Hopeless,
+            Lead::Any => Lead::Any,
+        }
+    }
+}
+
+impl<M: Model> Foreknown for Interned<'_, M> {
+    fn revealed(&mut self, action: u32) -> Option<u32> {
+        let state = self.model.reveals(self.actions.things()[action as usize])?;
+        Some(self.number(state))
+    }
+
+    fn states(&self) -> usize {
+        self.states.things().len()
+    }
+
+    fn keep(&mut self, states: &[u32]) {
+        self.states = kept(&self.states, states);
     }
 }
 
@@ -196,7 +246,8 @@ impl<S: Stepper> Automaton<S> {
     /// `manners`.
     pub(crate) fn new(stepper: S, manners: Vec<Manner>, count: usize) -> Self {
         let recent_mask = (count * 4).next_power_of_two().clamp(64, RECENT_MAX) - 1;
-        let rows_bytes_max = ROWS_BYTES_MAX;
+        // With a great many actions, clearing a row takes longer than the row can save.
+        let rows_bytes_max = if manners.len() > RECENT_MAX { 0 } else { ROWS_BYTES_MAX };
         Self { stepper, manners, rows_bytes_max, rows: Vec::new(), recent: Vec::new(), recent_mask }
     }
 
@@ -213,6 +264,12 @@ impl<S: Stepper> Automaton<S> {
     /// Clears the cache and replaces `manners`, after the states and actions have been renumbered.
     pub(crate) fn renumbered(&mut self, manners: Vec<Manner>) {
         self.manners = manners;
+        self.forget();
+    }
+
+    /// Clears the cache, after the states have been renumbered.
+    pub(crate) fn forget(&mut self) {
+        self.rows.clear();
         self.recent.clear();
     }
 

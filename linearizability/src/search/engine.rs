@@ -8,6 +8,7 @@ use std::time::Instant;
 use super::antichain::Antichain;
 use super::automaton::{Automaton, Stepper};
 use super::front::{Front, Pending, Width};
+use super::leads::Leads;
 use super::rules::Rules;
 use super::schedule::{Event, Schedule};
 use super::witness::{Deed, ROOT, Witnesses};
@@ -137,6 +138,12 @@ pub(crate) struct Search<'a, S, const W: usize> {
     /// that partial kinds have reached.
     pub(crate) used: Vec<u32>,
     pub(crate) reached: Vec<u32>,
+    /// Scratch space for one expansion: the actions that rule 9 allows.
+    pub(crate) leads: Leads,
+    /// The most unknown operations that a configuration may have used after the current return, and
+    /// whether that limit has left out a step.
+    pub(crate) used_max: Option<u32>,
+    pub(crate) was_held_back: bool,
     /// Bytes held outside these tables, as reported by the portfolio.
     pub(crate) bytes_elsewhere: usize,
 }
@@ -152,11 +159,12 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         memory: Option<Share<'a>>,
     ) -> Self {
         // Rule 5 needs rule 2: without hiding, a write does not meet the obligations that an idle
-        // step met. Rule 7 needs rule 1: without eager writes, a step that changes nothing may
+        // step met. Rules 7 and 9 need rule 1: without eager writes, a step that changes nothing may
         // still meet an obligation.
         let rules = Rules {
             idle_steps: rules.idle_steps && rules.hiding,
             no_loops: rules.no_loops && rules.eager_writes,
+            guide: rules.guide && rules.eager_writes,
             ..rules
         };
         let mut search = Self {
@@ -177,6 +185,9 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
             next: Antichain::new(0, rules.dominance),
             used: Vec::new(),
             reached: Vec::new(),
+            leads: Leads::default(),
+            used_max: None,
+            was_held_back: false,
             bytes_elsewhere: 0,
         };
         search.kinds_changed();
@@ -192,8 +203,10 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
         let others = numbers().filter(|kind| !is_partial(kind));
         self.kinds_in_order = numbers().filter(is_partial).chain(others).collect();
         self.counted = vec![true; kinds];
-        let scarcity = |offers: &Vec<u32>| 1 + 256 / (1 + offers.len() as u64);
-        let weight = |offers| u32::try_from(scarcity(offers)).expect("at most 257");
+        // Where operations commute, an unknown one can stand in for a known one, which then has no place.
+        let least = if self.rules.guide { 64 } else { 1 };
+        let scarcity = |offers: &Vec<u32>| least + 256 / (1 + offers.len() as u64);
+        let weight = |offers| u32::try_from(scarcity(offers)).expect("at most 320");
         self.weights = self.offers.iter().map(weight).collect();
         self.frontier = Antichain::new(kinds, self.rules.dominance);
         self.next = Antichain::new(kinds, self.rules.dominance);
@@ -216,7 +229,12 @@ impl<'a, S: Stepper, const W: usize> Search<'a, S, W> {
                     let nature = self.automaton.nature(action);
                     let deadline = schedule.deadlines[at];
                     let pending = Pending { operation, action, nature, deadline };
-                    self.call(front, usize::from(schedule.slots[at]), pending);
+                    let slot = usize::from(schedule.slots[at]);
+                    if front.event < front.free_until || schedule.is_optional(operation) {
+                        front.call_free(slot, pending, &self.kinds);
+                    } else {
+                        self.call(front, slot, pending);
+                    }
                 }
                 Event::Offer { kind, .. } => front.offered[kind as usize] += 1,
                 Event::Return { operation } => {

@@ -1,6 +1,8 @@
 //! The *front* is the state of the search between two events: the pending operations and the
 //! surviving configurations.
 
+use std::ops::Range;
+
 use super::antichain::{Antichain, Configuration};
 use super::automaton::{ILLEGAL, Stepper};
 use super::engine::{Exhausted, Search};
@@ -27,7 +29,7 @@ pub(crate) struct Front<const W: usize> {
     /// Slots in use.
     pub(crate) taken: Slots<W>,
     /// The slots of pending operations that are legal in every state.
-    total: Slots<W>,
+    pub(super) total: Slots<W>,
     /// The slots of pending operations that can change the state.
     changing: Slots<W>,
     /// The operation in each slot that is in use.
@@ -41,6 +43,8 @@ pub(crate) struct Front<const W: usize> {
     /// Whether the front is complete, which means that no configuration was ever dropped because of
     /// a width limit.
     pub(crate) exact: bool,
+    /// An operation that is called before this event has no obligation. Only a relaxed search sets it.
+    pub(crate) free_until: usize,
 }
 
 /// Limits on the number of configurations that a search handles.
@@ -50,15 +54,18 @@ pub(crate) struct Width {
     pub(crate) configurations: usize,
     /// The maximum number of configurations that are expanded at a return.
     pub(crate) expansions: usize,
+    /// How many more unknown operations than the most frugal configuration the others may use, unless
+    /// nothing survives otherwise.
+    pub(crate) slack: Option<u32>,
 }
 
 impl Width {
     /// No limit on the width.
-    pub(crate) const ALL: Self = Self { configurations: usize::MAX, expansions: usize::MAX };
+    pub(crate) const ALL: Self = Self::of(usize::MAX);
 
     /// Returns a width that keeps this many configurations, and expands eight times as many.
     pub(crate) const fn of(configurations: usize) -> Self {
-        Self { configurations, expansions: configurations.saturating_mul(8) }
+        Self { configurations, expansions: configurations.saturating_mul(8), slack: None }
     }
 }
 
@@ -78,6 +85,7 @@ impl<const W: usize> Front<W> {
             twins: vec![Slots::EMPTY; kinds],
             offered: vec![0; kinds],
             exact: true,
+            free_until: 0,
         }
     }
 
@@ -95,16 +103,17 @@ impl<const W: usize> Front<W> {
             twins: widened(&self.twins),
             offered: self.offered.clone(),
             exact: self.exact,
+            free_until: self.free_until,
         }
     }
 
     /// Replaces the configurations by ones that dominate any configuration that could exist here.
-    /// There is one for each of the first `states` states. In each, all pending operations are met
+    /// There is one for each of the `states`. In each, all pending operations are met
     /// and available, and no unknown operation has been used.
-    pub(crate) fn relax(&mut self, states: u32) {
+    pub(crate) fn relax(&mut self, states: Range<u32>) {
         self.now.clear();
         let unused = vec![0; self.offered.len()];
-        for state in 0..states {
+        for state in states {
             self.now.insert(Configuration { available: self.changing, ..blank(state) }, &unused);
         }
     }
@@ -149,6 +158,14 @@ impl<const W: usize> Front<W> {
         }
     }
 
+    /// Makes an operation pending that may take effect, but need not.
+    pub(crate) fn call_free(&mut self, slot: usize, new: Pending, kinds: &[u32]) {
+        self.occupy(slot, new, kinds);
+        for configuration in self.now.iter_mut().filter(|_| new.nature != Nature::Pure) {
+            configuration.available.insert(slot);
+        }
+    }
+
     /// Appends a new kind of unknown operation, and records the slots of the pending operations
     /// that are equal to it.
     pub(crate) fn add_kind(&mut self, action: u32) {
@@ -189,6 +206,7 @@ fn blank<const W: usize>(state: u32) -> Configuration<W> {
         unmet: Slots::EMPTY,
         available: Slots::EMPTY,
         idle: false,
+        underway: false,
         live: true,
     }
 }
@@ -240,9 +258,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         if front.now.iter().any(|(_, configuration)| open(configuration)) {
             let mut next = std::mem::replace(&mut self.next, Antichain::new(0, true));
             let mut frontier = std::mem::replace(&mut self.frontier, Antichain::new(0, true));
-            next.clear();
-            frontier.clear();
-            let done = self.force(front, slot, width, &mut frontier, &mut next);
+            let done = self.force_frugally(front, slot, width, &mut frontier, &mut next);
             let survives = next.live() > 0;
             if survives && done.is_ok() {
                 std::mem::swap(&mut front.now, &mut next);
@@ -261,6 +277,29 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         Ok(true)
     }
 
+    /// Calls [`force`](Self::force) with more and more unknown operations, until something survives.
+    fn force_frugally(
+        &mut self,
+        front: &mut Front<W>,
+        slot: usize,
+        width: Width,
+        frontier: &mut Antichain<W>,
+        next: &mut Antichain<W>,
+    ) -> Result<(), Exhausted> {
+        let used =
+            || front.now.iter().map(|(place, _)| front.now.used(place).iter().sum::<u32>()).min();
+        let (least, mut slack) = (width.slack.and_then(|_| used()), width.slack.unwrap_or(0));
+        loop {
+            (self.used_max, self.was_held_back) = (least.map(|it| it.saturating_add(slack)), false);
+            self.force(front, slot, width, frontier, next)?;
+            if next.live() > 0 || !self.was_held_back {
+                front.exact &= !self.was_held_back;
+                return Ok(());
+            }
+            slack = slack.saturating_mul(2).max(1);
+        }
+    }
+
     /// Fills `next` with all configurations in which the operation in `slot` has taken effect.
     fn force(
         &mut self,
@@ -270,6 +309,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         frontier: &mut Antichain<W>,
         next: &mut Antichain<W>,
     ) -> Result<(), Exhausted> {
+        next.clear();
+        frontier.clear();
         for (place, configuration) in front.now.iter() {
             let used = front.now.used(place);
             let owed = configuration.unmet.contains(slot);
@@ -287,7 +328,8 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         }
         let (mut place, mut expanded) = (0, 0);
         while place < frontier.len() {
-            if frontier.get(place).live {
+            let from = frontier.get(place);
+            if from.live && !(self.drops_hopeless(front) && self.is_hopeless(front, from)) {
                 if expanded == width.expansions {
                     front.exact = false;
                     break;
@@ -296,6 +338,9 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
                 self.expand(front, slot, place, frontier, next)?;
             }
             place += 1;
+        }
+        if self.drops_hopeless(front) {
+            next.retain(|configuration| !self.is_hopeless(front, configuration));
         }
         Ok(())
     }
@@ -314,11 +359,15 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         used.clear();
         used.extend_from_slice(frontier.used(place));
         self.tick()?;
+        self.find_leads(front, &from, slot, &used);
         for resource in from.available.iter() {
             let Pending { operation, action, nature, .. } = front.pending[resource];
             if from.idle && nature == Nature::Constant && self.rules.idle_steps {
                 continue;
             }
+            let Some(is_detour) = self.leads.allow(action, nature, resource == slot) else {
+                continue;
+            };
             if self.rules.earliest_first && is_preceded(front, &from, resource, nature) {
                 continue;
             }
@@ -338,6 +387,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
             }
             self.take_effect(front, &mut to, operation, nature);
             to.idle &= matches!(nature, Nature::Constant | Nature::Total);
+            to.underway = is_detour && to.idle;
             arrive(&to, &used, slot, frontier, next);
         }
         self.expand_unknown(front, &from, slot, &mut used, frontier, next);
@@ -356,13 +406,21 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
         next: &mut Antichain<W>,
     ) {
         let owes_total = front.total.meets(&from.unmet);
+        let is_spent = self.used_max.is_some_and(|most| used.iter().sum::<u32>() >= most);
         self.reached.clear();
         for order in 0..self.kinds_in_order.len() {
             let kind = self.kinds_in_order[order] as usize;
+            if used[kind] >= front.offered[kind] {
+                continue;
+            }
             let action = self.kinds[kind];
             let nature = self.automaton.nature(action);
-            if used[kind] >= front.offered[kind]
-                || (from.idle && nature == Nature::Constant && self.rules.idle_steps)
+            let Some(is_detour) = self.leads.allow(action, nature, false) else { continue };
+            if is_spent {
+                self.was_held_back = true;
+                return;
+            }
+            if (from.idle && nature == Nature::Constant && self.rules.idle_steps)
                 || (self.rules.earliest_first && front.twins[kind].meets(&from.available))
             {
                 continue;
@@ -382,6 +440,7 @@ impl<S: Stepper, const W: usize> Search<'_, S, W> {
             }
             let operation = if self.records { self.offers[kind][used[kind] as usize] } else { 0 };
             self.take_effect(front, &mut to, operation, nature);
+            to.underway = is_detour && to.idle;
             let counted = u32::from(self.counted[kind]);
             used[kind] += counted;
             arrive(&to, used, slot, frontier, next);
@@ -453,6 +512,6 @@ fn arrive<const W: usize>(
     if configuration.unmet.contains(slot) || configuration.available.contains(slot) {
         frontier.insert(*configuration, used);
     } else {
-        next.insert(Configuration { idle: false, ..*configuration }, used);
+        next.insert(Configuration { idle: false, underway: false, ..*configuration }, used);
     }
 }

@@ -19,7 +19,8 @@
 //!
 //! Operations of unknown outcome carry no obligation and have no deadline, so equal ones are
 //! interchangeable. A configuration therefore only counts how many of each kind it has used
-//! (`used`).
+//! (`used`). If the model knows a time after which such an operation is of no use, it is instead
+//! *optional*: pending until that time, and free from the start.
 //!
 //! # Why *legal* is right
 //! Invariant: each configuration has a legal sequence of invoked operations that ends in its state.
@@ -83,15 +84,20 @@
 //!    instead. The same sequences are legal from both states, and lead to states with the same
 //!    image. Every step of J can therefore be copied, and every witness is also valid for the real
 //!    object.
+//! 9. *Leads.* If total operations commute, most can wait until after the returning operation x. The
+//!    [model](crate::Model::guide) names those that lead to x, or to another pending operation that is
+//!    not total. A configuration that has set out for such another operation is *underway* until it
+//!    meets one, and does not use a total x meanwhile: x could have come before those steps.
 //!
 //! Each rule can be switched off in [`Rules`], and the others remain correct without it, except
-//! that rule 5 needs rule 2 and rule 7 needs rule 1. The module `portfolio` describes what happens
+//! that rule 5 needs rule 2, and rules 7 and 9 need rule 1. The module `portfolio` describes what happens
 //! when there are too many configurations.
 
 mod antichain;
 mod automaton;
 mod engine;
 mod front;
+mod leads;
 mod portfolio;
 mod rules;
 mod schedule;

@@ -9,23 +9,26 @@
 //! events has a witness, so *legal* is final. When the search dies, it backtracks by some events
 //! and retries with a greater width. Each further death makes it go further back and wider, and it
 //! becomes narrow again once it is past the difficult spot. If it dies without having dropped any
-//! configuration since the first event, *illegal* is final.
+//! configuration since the first event, *illegal* is final. Where operations commute, unknown ones can
+//! explain a result in very many ways, so a narrow search then uses as few of them as it can.
 //!
 //! A *relaxed* search over-approximates the exact one in one or both of two ways:
 //!
 //! - It starts some events before the death, from configurations that dominate any that could exist
 //!   there. These cover every state, with all pending operations met and available and no unknown
-//!   operation used.
+//!   operation used. If there are too many states, it starts from the state that an operation
+//!   [reveals](Model::reveals), and whatever may have come before that operation is free.
 //! - It treats frequent kinds of unknown operations as unlimited.
 //!
 //! A relaxed search can do everything that the exact one can, so if it dies without having dropped
-//! any configuration, *illegal* is final. It dies at the same return as the narrow search, because
-//! the narrow search survived all earlier events.
+//! any configuration, *illegal* is final. It cannot die before the narrow search did.
 //!
 //! The problem is NP-complete (Gibbons and Korach 1997, theorem 4.1), so some histories exceed any
 //! budget. The portfolio then reports the partition as undecided.
 
-use super::automaton::{Automaton, Interned, Stepper};
+use std::borrow::Cow;
+
+use super::automaton::{Automaton, Foreknown, Interned};
 use super::engine::WITNESS_STEPS_FIRST;
 use super::engine::{Exhausted, Limits, Outcome, Pass, Placed, Search, Shortage};
 use super::front::{Front, Width};
@@ -33,8 +36,8 @@ use super::rules::Rules;
 use super::schedule::{Event, Schedule};
 use super::witness::Witnesses;
 use crate::history::Operation;
-use crate::meter::Share;
-use crate::model::Model;
+use crate::meter::{Meter, Share};
+use crate::model::{Foresight, Model};
 
 /// The thresholds at which the portfolio switches between searches, and the sizes of their steps.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,8 @@ struct Scale {
     relaxed_steps: u64,
     /// The number of witness steps that triggers the first garbage collection.
     witness: usize,
+    /// The number of states at which those that no configuration has are first released.
+    states: usize,
 }
 
 impl Scale {
@@ -80,6 +85,7 @@ impl Scale {
         relaxed: 1024,
         relaxed_steps: 1 << 12,
         witness: WITNESS_STEPS_FIRST,
+        states: 1 << 14,
     };
 
     /// Tiny thresholds, with which a short history exercises all code paths of a long one. See
@@ -96,6 +102,7 @@ impl Scale {
         relaxed: 4,
         relaxed_steps: 64,
         witness: 8,
+        states: 2,
     };
 
     const fn of(rules: Rules) -> Self {
@@ -121,18 +128,62 @@ const STATES_RELAXED_MAX: u32 = 64;
 /// treated as unlimited.
 const COUNTED_MAX: [usize; 4] = [0, 3, 8, 32];
 
-/// Decides whether `operations`, all of one key, are linearizable, and counts the model steps.
+/// The most operations that can be pending at once.
+const PENDING_MAX: usize = 4096;
+
+/// Decides whether `operations`, all of one key, are linearizable from the state `initial`, and counts
+/// the model steps.
 #[must_use]
 pub(crate) fn search<M: Model>(
     operations: &[Operation<M::Action>],
-    model: &M,
+    (model, initial): (&M, &M::State),
+    rules: Rules,
+    limits: &Limits<'_>,
+    meter: &Meter,
+) -> (Outcome<M::State>, u64) {
+    let Foresight { implied, expiries, is_guess } =
+        if rules.narrow { model.foresee(initial, operations) } else { Foresight::default() };
+    let own = operations.len();
+    let all = if implied.is_empty() {
+        Cow::from(operations)
+    } else {
+        [operations, &implied].concat().into()
+    };
+    let attempt = |expiries: &[(usize, u64)], limits: &Limits<'_>| {
+        search_with(expiries, &all, (model, initial), rules, limits, meter.share())
+    };
+    let (mut outcome, mut steps) = attempt(&expiries, limits);
+    let is_final = match outcome {
+        Outcome::Legal(_) => true,
+        Outcome::Illegal { .. } => !is_guess,
+        Outcome::Undecided { reason, .. } => reason != Shortage::Slots,
+    };
+    if !is_final && !expiries.is_empty() {
+        let second = attempt(&[], &Limits { steps: limits.steps.saturating_sub(steps), ..*limits });
+        (outcome, steps) = (second.0, steps + second.1);
+    }
+    match &mut outcome {
+        Outcome::Legal(order) => order.retain(|it| it.position < own),
+        Outcome::Illegal { position, .. } | Outcome::Undecided { position, .. } => {
+            *position = position.checked_sub(own).map_or(*position, |at| implied[at].index);
+        }
+    }
+    (outcome, steps)
+}
+
+fn search_with<M: Model>(
+    expiries: &[(usize, u64)],
+    operations: &[Operation<M::Action>],
+    (model, initial): (&M, &M::State),
     rules: Rules,
     limits: &Limits<'_>,
     memory: Share<'_>,
 ) -> (Outcome<M::State>, u64) {
-    let (mut schedule, actions) = Schedule::new(operations, model);
+    let (mut schedule, actions) = Schedule::new(operations, model, expiries);
     let quotient = if rules.quotient { model.quotient(operations) } else { None };
-    let mut interned = Interned::new(model, actions, quotient);
+    let guide = if rules.guide { model.guide(operations) } else { None };
+    let rules = Rules { guide: guide.is_some(), ..rules };
+    let mut interned = Interned::new(model, initial.clone(), actions, quotient, guide);
     let manners = interned.manners();
     let known: Known<'_> = &mut interned;
     let automaton = Automaton::new(known, manners, operations.len());
@@ -142,7 +193,7 @@ pub(crate) fn search<M: Model>(
     let (found, steps) = match schedule.pending_max {
         0..=64 => solve(Search::<_, 1>::new(automaton, kinds, rules, *limits, memory), &schedule),
         65..=256 => solve(Search::<_, 4>::new(automaton, kinds, rules, *limits, memory), &schedule),
-        257..=4096 => {
+        257..=PENDING_MAX => {
             solve(Search::<_, 64>::new(automaton, kinds, rules, *limits, memory), &schedule)
         }
         _ => (Found::Undecided { operation: 0, reason: Shortage::Slots }, 0),
@@ -151,7 +202,7 @@ pub(crate) fn search<M: Model>(
         Found::Legal(order) => {
             let place = |(operation, event): (u32, u32)| Placed {
                 position: operation as usize,
-                point: moment(schedule.events[event as usize], operations),
+                point: moment(&schedule, event, operations),
             };
             Outcome::Legal(order.into_iter().map(place).collect())
         }
@@ -167,14 +218,14 @@ pub(crate) fn search<M: Model>(
 }
 
 /// The time of an event.
-fn moment<A>(event: Event, operations: &[Operation<A>]) -> u64 {
-    match event {
+fn moment<A>(schedule: &Schedule, event: u32, operations: &[Operation<A>]) -> u64 {
+    match schedule.events[event as usize] {
         Event::Call { operation } | Event::Offer { operation, .. } => {
             operations[operation as usize].invoked
         }
-        Event::Return { operation } => operations[operation as usize]
-            .returned
-            .expect("only operations that returned have a return event"),
+        Event::Return { operation } => {
+            operations[operation as usize].returned.unwrap_or_else(|| schedule.expiries[&operation])
+        }
     }
 }
 
@@ -194,7 +245,7 @@ enum Found {
 
 /// A type-erased `Stepper`, so that the search is compiled once for all models, which shortens the
 /// build.
-type Known<'a> = &'a mut (dyn Stepper + 'a);
+type Known<'a> = &'a mut (dyn Foreknown + 'a);
 
 fn solve<const W: usize>(
     mut search: Search<'_, Known<'_>, W>,
@@ -202,7 +253,11 @@ fn solve<const W: usize>(
 ) -> (Found, u64) {
     search.witnesses = Witnesses::with_room(schedule.events.len().min(WITNESS_ROOM));
     let front = Front::new(search.kinds.len(), search.rules.dominance);
-    let scale = Scale::of(search.rules);
+    let mut scale = Scale::of(search.rules);
+    if search.rules.guide && !search.kinds.is_empty() {
+        // The ways to explain a result by unknown operations share one state, so comparing them is slow.
+        scale.exact = scale.exact.div_ceil(32);
+    }
     let mut portfolio = Portfolio {
         scale,
         search,
@@ -214,6 +269,7 @@ fn solve<const W: usize>(
         level: 0,
         calm_after: 0,
         forget_at: scale.witness,
+        release_at: scale.states,
         relaxed: Relaxed { steps: 0, level: 0, event: usize::MAX },
     };
     let found = portfolio.run().unwrap_or_else(|Exhausted(reason)| {
@@ -251,9 +307,9 @@ struct Relaxed {
     event: usize,
 }
 
-struct Portfolio<'a, S, const W: usize> {
+struct Portfolio<'a, 'b, const W: usize> {
     scale: Scale,
-    search: Search<'a, S, W>,
+    search: Search<'a, Known<'b>, W>,
     schedule: &'a Schedule,
     front: Front<W>,
     /// Earlier fronts to backtrack to. Older checkpoints are kept more sparsely.
@@ -269,10 +325,12 @@ struct Portfolio<'a, S, const W: usize> {
     calm_after: usize,
     /// The number of witness steps that triggers the next garbage collection.
     forget_at: usize,
+    /// The number of states that triggers the next release.
+    release_at: usize,
     relaxed: Relaxed,
 }
 
-impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
+impl<const W: usize> Portfolio<'_, '_, W> {
     fn run(&mut self) -> Result<Found, Exhausted> {
         let end = self.schedule.events.len();
         loop {
@@ -314,7 +372,9 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
             return Width::of(self.scale.exact);
         }
         let factor = GROWTH.checked_pow(u32::try_from(self.level).unwrap_or(u32::MAX));
-        factor.map_or(Width::ALL, |factor| Width::of(self.scale.narrow.saturating_mul(factor)))
+        let width = factor.map_or(Width::ALL, |it| Width::of(self.scale.narrow.saturating_mul(it)));
+        let is_frugal = self.search.rules.guide && !self.search.kinds.is_empty();
+        Width { slack: u32::try_from(self.level).ok().filter(|_| is_frugal), ..width }
     }
 
     fn legal(&mut self) -> Found {
@@ -347,9 +407,29 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
             witnesses.forget_unneeded(tips.map(|configuration| &mut configuration.trace));
             self.forget_at = self.scale.witness.max(witnesses.len() * 2);
         }
+        if self.search.automaton.stepper().states() > self.release_at {
+            self.release_states();
+        }
         let bytes: usize = self.checkpoints.iter().map(Front::bytes).sum();
         self.search.bytes_elsewhere = bytes + self.front.bytes() + self.schedule.bytes();
         self.search.look()
+    }
+
+    /// Releases the states that neither the front nor a checkpoint has, so that the memory for states
+    /// does not grow with the history. The first checkpoint keeps the initial state at number 0.
+    fn release_states(&mut self) {
+        let fronts = self.checkpoints.iter().chain([&self.front]);
+        let mut states: Vec<u32> =
+            fronts.flat_map(|it| it.now.iter().map(|it| it.1.state)).collect();
+        states.sort_unstable();
+        states.dedup();
+        self.search.automaton.stepper_mut().keep(&states);
+        self.search.automaton.forget();
+        for front in self.checkpoints.iter_mut().chain([&mut self.front]) {
+            let place = |state| states.binary_search(&state).expect("every state is kept");
+            front.now.renumber(|state| u32::try_from(place(state)).expect("fewer than before"));
+        }
+        self.release_at = self.scale.states.max(4 * states.len());
     }
 
     /// Handles a return that no configuration survives. Returns the verdict if the history is
@@ -362,7 +442,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         self.is_exact = false;
         self.deepest = self.deepest.max(event);
         self.level += 1;
-        if self.level >= self.scale.relax_at_level && self.is_dead_relaxed(event)? {
+        if self.level >= self.scale.relax_at_level && self.is_dead_relaxed(self.horizon())? {
             return Ok(Some(self.illegal()));
         }
         let shift = GROWTH.saturating_pow(u32::try_from(self.level - 1).unwrap_or(u32::MAX));
@@ -373,6 +453,15 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         self.front = self.checkpoints[keep - 1].clone();
         self.calm_after = self.calm_after.max(event + self.scale.back);
         Ok(None)
+    }
+
+    /// Returns the last event at which the cause of a death can lie. A narrow search drops hopeless
+    /// configurations, so it may die before the return of the operation that made them hopeless.
+    fn horizon(&self) -> usize {
+        let pending = self.front.taken.iter().filter(|_| self.search.rules.guide);
+        let owed = |slot: &usize| self.front.now.iter().any(|(_, it)| it.unmet.contains(*slot));
+        let deadlines = pending.filter(owed).map(|slot| self.front.pending[slot].deadline as usize);
+        deadlines.fold(self.front.event, usize::max)
     }
 
     /// Builds the illegal result for a front that does not survive its next event.
@@ -397,10 +486,11 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         }
         let level = self.relaxed.level;
         let Some(counted_max) = COUNTED_MAX.get(level).copied() else { return Ok(false) };
-        // If the number of states is unbounded, unlimited operations could generate new
-        // configurations forever.
-        let Some(states) = self.search.automaton.all_states(STATES_RELAXED_MAX) else {
-            return Ok(false);
+        let states = self.search.automaton.all_states(STATES_RELAXED_MAX);
+        let anchored = if states.is_some() && self.search.rules.exact_first {
+            None
+        } else {
+            self.anchored(event, (self.scale.back / 2) << (2 * level))?
         };
         let counted = self.search.offers.iter().map(|offers| offers.len() <= counted_max);
         self.search.counted = counted.collect();
@@ -411,7 +501,12 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         let more = self.scale.relaxed_steps.saturating_mul(RELAXED_GROWTH.saturating_pow(deaths));
         let end = (others / 2).saturating_add(more).saturating_sub(self.relaxed.steps);
         let end = end.saturating_add(before);
-        let tried = self.relaxed_passes(event, level, states, end);
+        let tried = match (anchored, states) {
+            (Some(front), _) => self.relaxed_pass(front, event, end),
+            (None, Some(states)) => self.relaxed_passes(event, level, states, end),
+            // Without a bound on the states, unlimited operations could make new ones forever.
+            (None, None) => Ok(Tried::Survived),
+        };
         self.relaxed.steps += self.search.steps - before;
         self.search.records = true;
         self.search.counted.fill(true);
@@ -420,6 +515,31 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
             self.relaxed.level += 1;
         }
         Ok(tried == Tried::Dead)
+    }
+
+    /// Returns a relaxed front at the call of the last operation that reveals the state, among those that
+    /// returned at least `back` events before `event`. Near the beginning, the first front will do.
+    fn anchored(&mut self, event: usize, back: usize) -> Result<Option<Front<W>>, Exhausted> {
+        let (schedule, end) = (self.schedule, event.saturating_sub(back));
+        let stepper = self.search.automaton.stepper_mut();
+        let anchor = (0..end).rev().find_map(|call| {
+            let Event::Call { operation } = schedule.events[call] else { return None };
+            let returns = schedule.deadlines[operation as usize] as usize;
+            let is_certain = returns <= end && !schedule.is_optional(operation);
+            let action = is_certain.then_some(schedule.actions[operation as usize])?;
+            Some((call, returns, stepper.revealed(action)?))
+        });
+        let Some((call, returns, state)) = anchor else {
+            return Ok((end < back && self.search.rules.guide).then(|| self.checkpoints[0].clone()));
+        };
+        let near = self.checkpoints.partition_point(|old| old.event <= call) - 1;
+        let mut front = self.checkpoints[near].clone();
+        // Without configurations, advancing only keeps track of the pending operations.
+        front.now.clear();
+        self.search.advance(schedule, &mut front, call, Width::ALL)?;
+        front.relax(state..state + 1);
+        front.free_until = returns;
+        Ok(Some(front))
     }
 
     fn relaxed_passes(
@@ -433,7 +553,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         let near = self.checkpoints.partition_point(|old| old.event + back <= event).max(1) - 1;
         let mut front = self.checkpoints[near].clone();
         if front.event > 0 {
-            front.relax(states);
+            front.relax(0..states);
             let tried = self.relaxed_pass(front, event, end)?;
             if tried != Tried::Survived {
                 return Ok(tried);
@@ -459,7 +579,14 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         while front.event <= event {
             let until = (front.event + self.scale.stride).min(event + 1);
             if self.search.advance(self.schedule, &mut front, until, width)? == Pass::Dead {
-                return Ok(if front.exact { Tried::Dead } else { Tried::Survived });
+                if !front.exact {
+                    return Ok(Tried::Survived);
+                }
+                if front.event != self.front.event {
+                    self.front.event = front.event;
+                    self.front.now.clear();
+                }
+                return Ok(Tried::Dead);
             }
             if !front.exact {
                 return Ok(Tried::Survived);

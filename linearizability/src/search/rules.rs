@@ -25,11 +25,14 @@ pub struct Rules {
     /// Rule 7: no step that changes nothing.
     pub no_loops: bool,
     /// Let the model simplify the operations before the search, with
-    /// [`Model::narrow`](crate::Model::narrow).
+    /// [`Model::narrow`](crate::Model::narrow) and [`Model::foresee`](crate::Model::foresee), or
+    /// decide them by itself.
     pub narrow: bool,
     /// Merge the states that the model declares indistinguishable, with
     /// [`Model::quotient`](crate::Model::quotient).
     pub quotient: bool,
+    /// Rule 9: try a total action only where [`Model::guide`](crate::Model::guide) leads to it.
+    pub guide: bool,
     /// Start with the exact search, and continue it for as long as it is cheap. Without this, the
     /// narrow, backtracking search starts immediately with tiny thresholds, so that a small history
     /// is searched in the same way as a large one.
@@ -48,6 +51,7 @@ impl Rules {
         no_loops: true,
         narrow: true,
         quotient: true,
+        guide: true,
         exact_first: true,
     };
 
@@ -62,6 +66,7 @@ impl Rules {
         no_loops: false,
         narrow: false,
         quotient: false,
+        guide: false,
         exact_first: true,
     };
 }

@@ -1,5 +1,7 @@
 //! Turns the intervals of a partition into the sequence of calls and returns that the search reads.
 
+use rustc_hash::FxHashMap;
+
 use crate::history::Operation;
 use crate::model::{Model, Nature};
 use crate::numbering::Numbering;
@@ -7,9 +9,9 @@ use crate::numbering::Numbering;
 /// One event of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// An operation of known outcome becomes pending.
+    /// An operation of known outcome, or an optional one, becomes pending.
     Call { operation: u32 },
-    /// The operation must have taken effect by now.
+    /// The operation cannot take effect after this.
     Return { operation: u32 },
     /// An operation of unknown outcome, which belongs to `kind`, may take effect from now on.
     Offer { operation: u32, kind: u32 },
@@ -27,6 +29,8 @@ pub(crate) struct Schedule {
     pub(crate) slots: Vec<u16>,
     /// The event at which each operation returns.
     pub(crate) deadlines: Vec<u32>,
+    /// The time at which each optional operation expires.
+    pub(crate) expiries: FxHashMap<u32, u64>,
     /// The action of each kind of unknown operations.
     pub(crate) kinds: Vec<u32>,
     /// The unknown operations of each kind, in the order of invocation.
@@ -36,10 +40,12 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// Builds the schedule, and returns it with the numbering of the actions.
+    /// Builds the schedule, and returns it with the numbering of the actions. An operation with one of
+    /// the `expiries` is optional, unless another has its action: those are cheaper to count.
     pub(crate) fn new<'a, M: Model>(
         operations: &'a [Operation<M::Action>],
         model: &M,
+        expiries: &[(usize, u64)],
     ) -> (Self, Numbering<&'a M::Action>) {
         let count = operations.len();
         let mut numbers = Numbering::with_room(count.min(64));
@@ -55,7 +61,15 @@ impl Schedule {
             }
             calls.push((operation.invoked, at));
         }
+        let mut by_action: FxHashMap<u32, Option<(u32, u64)>> = FxHashMap::default();
+        for &(at, time) in expiries {
+            let expiry = (u32::try_from(at).expect("2^32 do not fit in memory"), time);
+            by_action.entry(actions[at]).and_modify(|it| *it = None).or_insert(Some(expiry));
+        }
+        let expiries: FxHashMap<u32, u64> = by_action.into_values().flatten().collect();
+        returns.extend(expiries.iter().map(|(at, time)| (*time, *at)));
         let mut schedule = Self {
+            expiries,
             events: Vec::with_capacity(calls.len() + returns.len()),
             slots: vec![0; count],
             deadlines: vec![u32::MAX; count],
@@ -69,13 +83,17 @@ impl Schedule {
         for (operation, is_return) in in_order(calls, returns) {
             if is_return {
                 schedule.add_return(operation, &mut free);
-            } else if operations[operation as usize].is_known() {
+            } else if operations[operation as usize].is_known() || schedule.is_optional(operation) {
                 schedule.add_call(operation, &mut free);
             } else {
                 schedule.add_offer(operation, &mut kind_of_action);
             }
         }
         (schedule, numbers)
+    }
+
+    pub(crate) fn is_optional(&self, operation: u32) -> bool {
+        self.expiries.contains_key(&operation)
     }
 
     fn add_call(&mut self, operation: u32, free: &mut Vec<u16>) {
@@ -177,7 +195,7 @@ mod tests {
             Operation::new(5, put(2), 30, Some(35)),
             Operation::new(6, put(1), 34, None),
         ];
-        let (schedule, actions) = Schedule::new(&history, &Cell);
+        let (schedule, actions) = Schedule::new(&history, &Cell, &[]);
         let (call, end) =
             (|operation| Event::Call { operation }, |operation| Event::Return { operation });
         let offer = |operation, kind| Event::Offer { operation, kind };

@@ -121,6 +121,7 @@ impl Witnesses {
         for (number, event) in schedule.events.iter().enumerate() {
             if let Event::Call { operation } = event
                 && deeds[*operation as usize].is_none()
+                && !schedule.is_optional(*operation)
             {
                 hidden.push(*operation);
             }

@@ -44,7 +44,7 @@ fn search<M: Model, const W: usize>(
     kinds: (Vec<u32>, Vec<Vec<u32>>),
 ) -> Search<'static, Living<M>, W> {
     // Turn off rule 4, because a stream does not know when equal operations will return.
-    let rules = Rules { earliest_first: false, ..Rules::ALL };
+    let rules = Rules { earliest_first: false, guide: false, ..Rules::ALL };
     let limits = Limits { steps: u64::MAX, deadline: None, stop: None };
     let mut search = Search::new(automaton, kinds, rules, limits, None);
     search.records = false;

@@ -68,7 +68,7 @@ impl Meant for SetAction {
         match &self.call {
             SetCall::Add { value } => write(&[], Some(*value)),
             SetCall::Remove { value } => write(&[*value], None),
-            SetCall::Read { seen } => Meaning::Read(seen.clone()),
+            SetCall::Read { seen } => Meaning::Read(seen.iter().collect()),
             SetCall::Contains { .. } => unreachable!("not made here"),
         }
     }
@@ -83,7 +83,7 @@ impl Meant for SetAction {
     }
 
     fn read(seen: Values) -> Self {
-        Self { key: token(KEY), call: SetCall::Read { seen } }
+        Self { key: token(KEY), call: SetCall::Read { seen: seen.into_iter().collect() } }
     }
 }
 

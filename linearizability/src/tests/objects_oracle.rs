@@ -2,18 +2,15 @@
 //! Uses small random histories with equal times, unknown outcomes and some wrong results.
 
 use super::random::Random;
-use crate::checker::check_by_search;
+use super::second_opinions::verdicts;
 use crate::model::Perform;
 use crate::models::counter::{Counter, CounterAction, CounterCall};
 use crate::models::mutex::{Mutex, MutexAction, MutexCall};
 use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use crate::models::set::{Set, SetAction, SetCall};
+use crate::models::unordered_queue::{UnorderedAction, UnorderedQueue};
 use crate::replay::replay;
-use crate::{Budget, Model, Operation, Token, Verdict, check};
-
-fn cases() -> u64 {
-    std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)
-}
+use crate::{Model, Operation, Token, Verdict};
 
 /// Tries every order, by the semantics of the replayer.
 fn is_legal<A: Perform>(history: &[Operation<A>], taken: &mut Vec<usize>) -> bool
@@ -51,16 +48,17 @@ struct Drawn {
 /// Executes what `act` draws, at random points, on one copy of the object.
 fn history<A: Perform + Clone>(
     random: &mut Random,
+    count: u64,
     act: &mut impl FnMut(&mut Random, &Drawn, &A::Whole) -> A,
 ) -> Vec<Operation<A>> {
-    let lying = random.below(5);
-    let mut drawn: Vec<(u64, Drawn)> = (0..3 + random.below(5))
+    let lying = if count < 10 { random.below(5) } else { 1 };
+    let mut drawn: Vec<(u64, Drawn)> = (0..count)
         .map(|process| {
-            let (invoked, length) = (random.below(12), random.below(6));
+            let (invoked, length) = (random.below(2 * count), random.below(6));
             let unknown = random.below(6) == 0;
             let returned = (!unknown).then_some(invoked + length);
             let happens = !unknown || random.below(2) == 0;
-            let lies = random.below(8) < lying;
+            let lies = random.below(count.max(8)) < lying;
             let point = invoked + random.below(length + 1);
             (point, Drawn { process, invoked, returned, happens, lies })
         })
@@ -79,63 +77,141 @@ fn history<A: Perform + Clone>(
     history
 }
 
-fn compare<M: Model>(
-    model: &M,
-    seed: u64,
-    mut act: impl FnMut(&mut Random, &Drawn, &<M::Action as Perform>::Whole) -> M::Action,
-) where
-    M::Action: Perform,
-{
-    let mut random = Random::new(seed);
-    let mut illegal = 0;
-    for case in 0..cases() {
-        let history = history(&mut random, &mut act);
-        let expected = is_legal(&history, &mut Vec::new());
+type Act<'a, A> = &'a mut dyn FnMut(&mut Random, &Drawn, &<A as Perform>::Whole) -> A;
+
+/// Compares the search, with each set of rules, with the oracle. Longer histories are too much for the
+/// oracle, so on those the sets of rules must agree with each other.
+fn compare<M: Model<Action: Perform>>(model: &M, seed: u64, mut act: Act<'_, M::Action>) {
+    let (mut random, cases, mut illegal) = (Random::new(seed), super::cases(3_000), 0);
+    for case in 0..cases {
+        let count = if case % 4 == 0 { 10 + random.below(8) } else { 3 + random.below(5) };
+        let mut history = history(&mut random, count, &mut act);
+        // Shrinking makes outcomes unknown and keeps their results.
+        history[0].returned.take_if(|_| case % 3 == 0);
+        let verdicts = verdicts(&history, model);
+        let expected = match verdicts.last() {
+            Some(plainest) if count >= 10 => matches!(plainest, Verdict::Legal(_)),
+            _ => is_legal(&history, &mut Vec::new()),
+        };
         illegal += u64::from(!expected);
-        for check in [check::<M>, check_by_search::<M>] {
-            match check(&history, model, &Budget::unlimited()) {
+        for (number, verdict) in verdicts.into_iter().enumerate() {
+            match verdict {
                 Verdict::Legal(legal) => {
-                    assert!(expected, "case {case}: legal? {history:#?}");
+                    assert!(expected, "case {case}, check {number}: legal? {history:#?}");
                     assert_eq!(replay(&history, &legal.order), Ok(()), "{history:#?}");
                 }
-                Verdict::Illegal(_) => assert!(!expected, "case {case}: illegal? {history:#?}"),
+                Verdict::Illegal(_) => {
+                    assert!(!expected, "case {case}, check {number}: illegal? {history:#?}");
+                }
                 Verdict::Undecided(_) => panic!("undecided without a budget"),
             }
         }
     }
-    println!("{illegal} illegal of {}", cases());
-    assert!(illegal >= cases() * 3 / 10 && illegal <= cases() * 7 / 10, "{illegal}");
+    println!("{illegal} illegal of {cases}");
+    assert!((cases / 4..=cases * 3 / 4).contains(&illegal), "{illegal}");
+}
+
+/// Compares the method that a model has for distinct values with the oracle. It must decide each history.
+fn compare_method<M: Model<Action: Perform>>(model: &M, seed: u64, mut act: Act<'_, M::Action>) {
+    let (mut random, cases, mut illegal) = (Random::new(seed), super::cases(100_000), 0);
+    for _ in 0..cases {
+        let count = 3 + random.below(5);
+        let history = history(&mut random, count, &mut act);
+        let solution = model.solve(&history).unwrap_or_else(|| panic!("undecided: {history:#?}"));
+        assert_eq!(solution.is_ok(), is_legal(&history, &mut Vec::new()), "{history:#?}");
+        match solution {
+            Ok(mut placed) => {
+                placed.sort_by_key(|(time, _)| *time);
+                let order: Vec<usize> = placed.into_iter().map(|(_, at)| at).collect();
+                assert_eq!(replay(&history, &order), Ok(()), "{history:#?}");
+            }
+            Err(refutation) => {
+                illegal += 1;
+                assert!(history[refutation.failing(&history)].is_known(), "{refutation:?}");
+            }
+        }
+    }
+    println!("{illegal} illegal of {cases}");
+    assert!((cases / 4..=cases * 3 / 4).contains(&illegal), "{illegal}");
+}
+
+/// Draws an operation on a queue of distinct values, of which `next` would leave it.
+fn distinct(random: &mut Random, drawn: &Drawn, next: Option<Token>) -> QueueAction {
+    let taken = match random.below(9) {
+        0..4 => {
+            return QueueAction {
+                key: token(0),
+                call: QueueCall::Enqueue { value: token(drawn.process) },
+            };
+        }
+        _ if drawn.returned.is_none() => Taken::Unknown,
+        4 | 5 if drawn.lies => Taken::Nothing,
+        _ if drawn.lies => Taken::Value(token(random.below(5))),
+        _ => next.map_or(Taken::Nothing, Taken::Value),
+    };
+    QueueAction { key: token(0), call: QueueCall::Dequeue { taken } }
+}
+
+#[test]
+fn queues_of_distinct_values() {
+    compare_method(&Queue, 5, &mut |random, drawn, queues| {
+        distinct(random, drawn, queues.values().find_map(|queue| queue.front().copied()))
+    });
+}
+
+#[test]
+fn unordered_queues_of_distinct_values() {
+    compare_method(&UnorderedQueue::of(&[]), 6, &mut |random, drawn, queues| {
+        let last = queues.values().find_map(|queue| queue.keys().next_back().copied());
+        UnorderedAction(distinct(random, drawn, last))
+    });
+}
+
+#[test]
+fn sets_that_only_grow() {
+    compare_method(&Set, 7, &mut |random, drawn, sets| set(random, drawn, sets, token(0), 1));
 }
 
 fn token(number: u64) -> Token {
     Token::from(number.cast_signed())
 }
 
+/// Draws an operation on a set. It is no removal if `least` is 1.
+fn set(
+    random: &mut Random,
+    drawn: &Drawn,
+    sets: &<SetAction as Perform>::Whole,
+    key: Token,
+    least: u64,
+) -> SetAction {
+    let value = token(random.below(3));
+    let mut seen = sets.get(&key).cloned().unwrap_or_default();
+    let call = match least + random.below(6 - least) {
+        0 => SetCall::Remove { value },
+        1 | 2 => SetCall::Add { value },
+        3 => SetCall::Contains { value, seen: seen.contains(&value) != drawn.lies },
+        _ => {
+            if drawn.lies && !seen.remove(&value) {
+                seen.insert(value);
+            }
+            SetCall::Read { seen: seen.into_iter().collect() }
+        }
+    };
+    SetAction { key, call }
+}
+
 #[test]
 fn sets() {
-    compare(&Set, 1, |random, drawn, sets| {
-        let key = token(random.below(2) / 2 + u64::from(random.below(5) == 0));
-        let value = token(random.below(3));
-        let mut seen = sets.get(&key).cloned().unwrap_or_default();
-        let call = match random.below(6) {
-            0 | 1 => SetCall::Add { value },
-            2 => SetCall::Remove { value },
-            3 => SetCall::Contains { value, seen: seen.contains(&value) != drawn.lies },
-            _ => {
-                if drawn.lies && !seen.remove(&value) {
-                    seen.insert(value);
-                }
-                SetCall::Read { seen }
-            }
-        };
-        SetAction { key, call }
+    compare(&Set, 1, &mut |random, drawn, sets| {
+        let key = token(u64::from(random.below(9) == 0));
+        set(random, drawn, sets, key, 0)
     });
 }
 
 #[test]
 fn queues() {
     let mut fresh = 0;
-    compare(&Queue, 2, |random, drawn, queues| {
+    compare(&Queue, 2, &mut |random, drawn, queues| {
         let key = token(u64::from(random.below(5) == 0));
         let first = queues.get(&key).and_then(|queue| queue.front().copied());
         let call = match random.below(5) {
@@ -153,7 +229,7 @@ fn queues() {
 
 #[test]
 fn mutexes() {
-    compare(&Mutex, 3, |random, drawn, held| {
+    compare(&Mutex, 3, &mut |random, drawn, held| {
         let key = token(u64::from(random.below(5) == 0));
         // Use only two processes, so that the holder often gets another turn.
         let process = drawn.process % 2;
@@ -169,16 +245,20 @@ fn mutexes() {
 
 #[test]
 fn counters() {
-    compare(&Counter, 4, |random, drawn, sums| {
-        let key = token(u64::from(random.below(5) == 0));
-        let sum = sums.get(&key).copied().unwrap_or(0) + i64::from(drawn.lies);
-        let amount = random.below(4).cast_signed() - 1;
-        let call = match random.below(4) {
-            0 => CounterCall::Add { amount, sum: None },
-            // An operation that never returned has no sum.
-            1 if drawn.returned.is_some() => CounterCall::Add { amount, sum: Some(sum + amount) },
-            _ => CounterCall::Read { seen: sum },
-        };
-        CounterAction { key, call }
-    });
+    for least in [-1, 0] {
+        compare(&Counter, 4, &mut |random, drawn, sums| {
+            let key = token(u64::from(random.below(9) == 0));
+            let sum = sums.get(&key).copied().unwrap_or(0) + i64::from(drawn.lies);
+            let amount = random.below(4).cast_signed() + least;
+            let call = match random.below(5) {
+                0 | 1 => CounterCall::Add { amount, sum: None },
+                // An operation that never returned has no sum.
+                2 if drawn.returned.is_some() => {
+                    CounterCall::Add { amount, sum: Some(sum + amount) }
+                }
+                _ => CounterCall::Read { seen: sum },
+            };
+            CounterAction { key, call }
+        });
+    }
 }

@@ -19,7 +19,9 @@ pub(crate) fn rule_sets() -> Vec<Rules> {
         Rules { no_loops: false, ..ALL },
         Rules { narrow: false, ..ALL },
         Rules { quotient: false, ..ALL },
+        Rules { guide: false, ..ALL },
         Rules { exact_first: false, ..ALL },
+        Rules { exact_first: false, narrow: false, ..ALL },
         Rules::NONE,
         Rules { exact_first: false, ..Rules::NONE },
     ]

@@ -27,7 +27,7 @@ fn steps<M: Model>(history: &[Operation<M::Action>], model: &M, rules: Rules) ->
 fn compare(found: &[(String, Found)], expected: &[(&str, Found)]) {
     let found: Vec<(&str, Found)> =
         found.iter().map(|(name, found)| (name.as_str(), *found)).collect();
-    assert_eq!(found, expected, "found {found:#?}");
+    assert_eq!(found, expected, "found {found:?}");
 }
 
 /// Appends a write of a new value, a write that overwrites it, and a stale read of the new value.
@@ -115,33 +115,33 @@ fn texts_take_so_many_steps() {
 }
 
 const REGISTERS: [(&str, Found); 8] = [
-    ("all known", (true, 17_193, 594_956)),
-    ("all known, stale read", (false, 17_198, 595_186)),
-    ("few unknown", (true, 26_527, 605_952)),
-    ("few unknown, stale read", (false, 26_549, 606_182)),
-    ("some unknown", (true, 27_204, 610_070)),
-    ("some unknown, stale read", (false, 27_232, 610_300)),
-    ("in bursts", (true, 7094, 320_172)),
-    ("in bursts, stale read", (false, 7098, 320_402)),
+    ("all known", (true, 17_193, 593_556)),
+    ("all known, stale read", (false, 17_198, 593_786)),
+    ("few unknown", (true, 26_527, 604_552)),
+    ("few unknown, stale read", (false, 26_549, 604_782)),
+    ("some unknown", (true, 27_204, 608_670)),
+    ("some unknown, stale read", (false, 27_232, 608_900)),
+    ("in bursts", (true, 7094, 318_820)),
+    ("in bursts, stale read", (false, 7098, 319_050)),
 ];
 
 const RULES: [(&str, Found); 5] = [
-    ("all", (true, 2778, 101_474)),
-    ("no eager writes", (true, 2824, 101_510)),
-    ("no hiding", (true, 5266, 169_350)),
-    ("no earliest first", (true, 4039, 167_730)),
-    ("no idle steps", (true, 3899, 167_010)),
+    ("all", (true, 2778, 100_506)),
+    ("no eager writes", (true, 2824, 100_542)),
+    ("no hiding", (true, 5266, 168_382)),
+    ("no earliest first", (true, 4039, 166_762)),
+    ("no idle steps", (true, 3899, 166_042)),
 ];
 
 const TEXTS: [(&str, Found); 2] = [("c10-ok", (true, 384, 10_472)), ("c10-bad", (false, 30, 4752))];
 
 const NARROW: [(&str, Found); 8] = [
-    ("all known", (true, 8718, 93_436)),
-    ("all known, stale read", (false, 8783, 94_026)),
-    ("some unknown", (true, 10_792, 111_336)),
-    ("some unknown, stale read", (false, 11_258, 112_014)),
-    ("many swaps", (true, 1256, 68_562)),
-    ("many swaps, stale read", (false, 1422, 69_044)),
-    ("many unknown", (true, 9747, 96_094)),
-    ("many unknown, stale read", (false, 10_266, 96_420)),
+    ("all known", (true, 8718, 91_296)),
+    ("all known, stale read", (false, 8783, 91_622)),
+    ("some unknown", (true, 10_792, 108_632)),
+    ("some unknown, stale read", (false, 11_258, 108_862)),
+    ("many swaps", (true, 1256, 68_130)),
+    ("many swaps, stale read", (false, 1422, 68_360)),
+    ("many unknown", (true, 9747, 95_050)),
+    ("many unknown, stale read", (false, 10_266, 95_376)),
 ];

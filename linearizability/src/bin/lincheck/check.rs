@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use lincheck::Budget;
 use lincheck::format::Format;
+use lincheck::{Budget, Shortage};
 
 use crate::assumptions::Assumptions;
 use crate::folder::{self, Inputs};
@@ -22,7 +21,7 @@ use crate::process::{Whose, cpu_seconds, peak_bytes, resident_bytes};
 use crate::report::{as_json, as_junit};
 use crate::source::{LongFile, Source};
 use crate::subject::{Judged, Known, Options, decide, model_of};
-use crate::{text, ticker};
+use crate::{text, ticker, watchdog};
 
 #[derive(Args)]
 pub(crate) struct Common {
@@ -197,7 +196,7 @@ fn check_all(
     };
     let check = |file: &str, options: &Options| {
         let known = Arc::new(Known::default());
-        let check = || check_in_time(file, options, &known);
+        let check = || check_within_limits(file, options, &known);
         let result = if is_watched { ticker::during(file, &known, check) } else { check() };
         Checked {
             file: file.to_owned(),
@@ -340,52 +339,31 @@ fn finish(checked: &[Checked], reported: Result<(), String>) -> u8 {
     }
 }
 
-/// The minimum grace period by which a check may overrun `--timeout`.
-const GRACE_MIN: Duration = Duration::from_millis(2);
-
-/// Checks a file on a separate thread, and waits at most for the time limit plus 1 % (at least
-/// `GRACE_MIN`).
-///
-/// The search watches the clock itself and reports how far it got. Other phases, such as splitting
-/// a history by key, replaying an order or freeing memory, may still be running at the deadline.
-/// The thread is then abandoned: it ends when it next checks the limits, or when the process exits.
-fn check_in_time(file: &str, options: &Options, known: &Arc<Known>) -> Result<Decided, String> {
-    let Some(time) = options.budget.time else {
-        return check_file(file, options, known);
-    };
-    let wait = time.saturating_add((time / 100).max(GRACE_MIN));
+/// Checks a file, and gives up at the limits of time and memory even if the check does not.
+fn check_within_limits(
+    file: &str,
+    options: &Options,
+    known: &Arc<Known>,
+) -> Result<Decided, String> {
     let (start, cpu_start) = (Instant::now(), cpu_seconds(Whose::AllThreads));
-    let (send, receive) = mpsc::channel();
-    let worker = {
-        let (path, known) = (file.to_owned(), Arc::clone(known));
-        // Give the worker slightly less time, so that it can still report how far it got.
-        let budget = Budget { time: Some(time.saturating_sub(time / 50)), ..options.budget };
-        let asked = Options { budget, ..options.clone() };
-        std::thread::spawn(move || send.send(check_file(&path, &asked, &known)).is_ok())
-    };
-    match receive.recv_timeout(wait) {
-        Ok(decided) => decided,
-        Err(RecvTimeoutError::Timeout) => {
-            let asked = match (known.asked.get(), options.model) {
-                (Some(known), _) => Some(*known),
-                (None, Some(model)) => Some((model, options.level.unwrap_or(model.level()))),
-                // Reading a pipe again would block again.
-                (None, None) if size(file).is_none() => None,
-                (None, None) => {
-                    let start = read_start(file).map_err(|error| error.to_string())?;
-                    Some(model_of(&start, options)?)
-                }
-            };
-            let reason = "time ran out outside of the search";
-            let operations = known.operations.get().copied().unwrap_or_default();
-            let answer = Judged::given_up(asked, operations, time, reason);
-            Ok(Decided::new(answer, start, cpu_seconds(Whose::AllThreads) - cpu_start))
-        }
-        Err(RecvTimeoutError::Disconnected) => match worker.join() {
-            Err(panic) => std::panic::resume_unwind(panic),
-            Ok(_) => Err("the check ended without an answer".to_owned()),
-        },
-    }
+    let (path, own, shared) = (file.to_owned(), options.clone(), Arc::clone(known));
+    let check = move |budget| check_file(&path, &Options { budget, ..own }, &shared);
+    watchdog::within(&options.budget, check).unwrap_or_else(|shortage| {
+        let asked = match (known.asked.get(), options.model) {
+            (Some(known), _) => Some(*known),
+            (None, Some(model)) => Some((model, options.level.unwrap_or(model.level()))),
+            // Reading a pipe again would block again.
+            (None, None) if size(file).is_none() || shortage == Shortage::Memory => None,
+            (None, None) => {
+                let start = read_start(file).map_err(|error| error.to_string())?;
+                Some(model_of(&start, options)?)
+            }
+        };
+        let reason = format!("{shortage} ran out outside of the search");
+        let operations = known.operations.get().copied().unwrap_or_default();
+        let answer = Judged::given_up(asked, operations, start.elapsed(), &reason);
+        Ok(Decided::new(answer, start, cpu_seconds(Whose::AllThreads) - cpu_start))
+    })
 }
 
 fn check_file(file: &str, options: &Options, known: &Known) -> Result<Decided, String> {

@@ -24,6 +24,7 @@ mod subject;
 mod text;
 mod ticker;
 mod watch;
+mod watchdog;
 
 use std::process::ExitCode;
 
