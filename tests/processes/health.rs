@@ -94,9 +94,12 @@ fn a_leader_whose_disk_hangs_is_replaced_and_reported_until_the_disk_returns() {
 #[test]
 fn the_report_names_the_node_whose_audit_log_fails() {
     let cluster = Cluster::new(1, "");
-    let _node = cluster.enroll(0, &[]);
-    std::fs::write(cluster.path("data-0/audit"), "a file in place of the directory").unwrap();
+    let node = cluster.enroll(0, &[]);
     cluster.create_table("songs");
+    node.stop();
+    std::fs::remove_dir_all(cluster.path("data-0/audit")).unwrap();
+    std::fs::write(cluster.path("data-0/audit"), "a file in place of the directory").unwrap();
+    let _node = cluster.start(0, &[]);
     await_command(&cluster, "status --check", 1, "cannot be written; check node 0");
     await_command(&cluster, "status --check", 1, "\n    remedy: make the directory");
     let unblock = || std::fs::remove_file(cluster.path("data-0/audit")).unwrap();

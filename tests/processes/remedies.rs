@@ -56,6 +56,8 @@ fn a_new_node_takes_over_from_a_dead_one() {
     drop(third);
     let join = || cluster.start(joiner, &["--join", &cluster.peer_address(0)]);
     let _joined = cluster.apply_remedy(0, &["nodes_dead"], "add a node", join);
+    let drain = || eventually(|| cluster.route(0, "POST /ringleader/drain?node=65"));
+    cluster.apply_remedy(0, &["ring_absent"], "drain --node ID", drain);
 }
 
 #[test]
