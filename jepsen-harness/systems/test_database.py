@@ -133,6 +133,21 @@ def test_a_node_that_exits_on_a_disk_error_passes(run):
     assert len(run(0, "slow-disk,full-disk,failing-sync-leader,power-loss", nodes=1)["faults"]) == 4
 
 
+@pytest.mark.parametrize("mode", ["r+b", "wb"])
+def test_a_power_loss_takes_back_unsynced_writes_into_a_preallocated_log(run, tmp_path, mode):
+    source = tmp_path / "database.py"
+    preallocate = f"""self.log = open(os.open(path, os.O_{"RDWR" if mode == "r+b" else "WRONLY"}), "{mode}", buffering=0)
+        self.log.seek(0, os.SEEK_END)
+        self.log.truncate(self.log.tell() + 1_000_000)
+        os.fsync(self.log.fileno())"""
+    truncate = "self.log.truncate(path.stat().st_size - len(torn))"
+    source.write_text(source.read_text().replace(truncate, f"{truncate}\n        {preallocate}"))
+    run(0, "power-loss", workload="grow-set", nodes=1)
+    source.write_text(source.read_text().replace("os.fdatasync(self.log.fileno())", "pass"))
+    found = run(1, "power-loss", workload="grow-set", nodes=1, settings="lag_seconds = 0")
+    assert violated(found) == ["history satisfies final-read"]
+
+
 def test_writes_to_a_full_disk_are_missed_after_a_kill(run):
     found = run(1, "full-disk,kill", workload="grow-set", bug="ignores-full-disk", nodes=1, turns=2)
     assert violated(found) == ["history satisfies final-read"]

@@ -189,17 +189,48 @@ static int is_data(int file) {
     return (size_t)length + 1 >= strlen(data) && memcmp(path, data, strlen(data)) == 0;
 }
 
-// Tells the harness that a file is durable up to this size. Inode 0 stands for all files.
-static void log_sync(uint64_t inode, uint64_t size) {
-    uint64_t entry[2] = {inode, size};
+// Appends an entry to the log from which the harness works out what a power loss destroys.
+static void log_entry(uint64_t id, uint64_t position, uint64_t length, void *bytes) {
+    uint64_t head[3] = {id, position, length};
+    struct iovec parts[2] = {{head, sizeof head}, {bytes, length}};
     int log = open(sync_log, O_WRONLY | O_APPEND | O_CLOEXEC);
     // Without the entry the harness would discard data that was synced.
-    if (log < 0 || syscall(SYS_write, log, entry, sizeof entry) != sizeof entry) control->logs_syncs = 0;
+    if (log < 0 || syscall(SYS_writev, log, parts, 2) != (long)(sizeof head + length)) control->logs_syncs = 0;
     if (log >= 0) close(log);
 }
 
-// Whether a write may go ahead.
-static int before_write(int file) {
+// Tells the harness that a file is durable up to this size. The id 0 stands for all files.
+static void log_sync(uint64_t id, uint64_t size) { log_entry(id, size, 0, NULL); }
+
+// Finds a file's id and size. The id includes the time of birth, because inodes are used again.
+static int identify(int file, uint64_t *id, uint64_t *size) {
+    struct statx status;
+    if (statx(file, "", AT_EMPTY_PATH, STATX_INO | STATX_SIZE | STATX_BTIME, &status) != 0) return 0;
+    uint64_t born = status.stx_btime.tv_sec * SECOND + status.stx_btime.tv_nsec;
+    *id = status.stx_ino + (status.stx_mask & STATX_BTIME ? born << 20 : 0);
+    *size = status.stx_size;
+    return 1;
+}
+
+// Logs the bytes that a write is about to replace, so that the harness can put them back.
+static void log_old_bytes(int file, uint64_t id, uint64_t at, uint64_t count) {
+    void *bytes = malloc(count);
+    ssize_t length = bytes ? pread(file, bytes, count, at) : -1;
+    if (bytes && length < 0) {
+        // Closing a second descriptor releases the file's locks, so this is only for a file that is not open for reading.
+        char link[32];
+        snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+        int reader = open(link, O_RDONLY | O_CLOEXEC);
+        length = pread(reader, bytes, count, at);
+        if (reader >= 0) close(reader);
+    }
+    if (length > 0) log_entry(id, at, length, bytes);
+    if (length < 0) control->logs_syncs = 0;
+    free(bytes);
+}
+
+// Whether a write may go ahead. A negative `at` stands for the file's current position.
+static int before_write(int file, const struct iovec *parts, int count, int64_t at) {
     if (!control || !(control->is_full || control->logs_syncs) || !is_data(file)) return 1;
     COUNT(disk_calls);
     if (control->is_full) {
@@ -207,23 +238,29 @@ static int before_write(int file) {
         errno = ENOSPC;
         return 0;
     }
-    struct stat status;
-    if (fcntl(file, F_GETFL) & O_DSYNC && fstat(file, &status) == 0) log_sync(status.st_ino, UINT64_MAX);
+    uint64_t id, size, length = 0;
+    int flags = fcntl(file, F_GETFL);
+    if (!identify(file, &id, &size)) return 1;
+    for (int part = 0; part < count; part++) length += parts[part].iov_len;
+    if (at < 0) at = lseek(file, 0, SEEK_CUR);
+    if (flags & O_DSYNC) log_sync(id, UINT64_MAX);
+    else if (!(flags & O_APPEND) && length > 0 && (uint64_t)at < size) log_old_bytes(file, id, at, length);
     return 1;
 }
 
-#define WRITE(name, parameters, arguments) \
+#define WRITE(name, parameters, arguments, ...) \
     ssize_t name parameters { \
         REAL(name); \
-        return before_write(file) ? real arguments : -1; \
+        return before_write(file, __VA_ARGS__) ? real arguments : -1; \
     }
+#define ONE_PART &(struct iovec){NULL, count}, 1
 
-WRITE(write, (int file, const void *bytes, size_t count), (file, bytes, count))
-WRITE(writev, (int file, const struct iovec *parts, int count), (file, parts, count))
-WRITE(pwrite, (int file, const void *bytes, size_t count, off_t at), (file, bytes, count, at))
-WRITE(pwrite64, (int file, const void *bytes, size_t count, off64_t at), (file, bytes, count, at))
-WRITE(pwritev, (int file, const struct iovec *parts, int count, off_t at), (file, parts, count, at))
-WRITE(pwritev64, (int file, const struct iovec *parts, int count, off64_t at), (file, parts, count, at))
+WRITE(write, (int file, const void *bytes, size_t count), (file, bytes, count), ONE_PART, -1)
+WRITE(writev, (int file, const struct iovec *parts, int count), (file, parts, count), parts, count, -1)
+WRITE(pwrite, (int file, const void *bytes, size_t count, off_t at), (file, bytes, count, at), ONE_PART, at)
+WRITE(pwrite64, (int file, const void *bytes, size_t count, off64_t at), (file, bytes, count, at), ONE_PART, at)
+WRITE(pwritev, (int file, const struct iovec *parts, int count, off_t at), (file, parts, count, at), parts, count, at)
+WRITE(pwritev64, (int file, const struct iovec *parts, int count, off64_t at), (file, parts, count, at), parts, count, at)
 
 static int sync_file(int file, int (*real)(int)) {
     int is_watched = control && (control->sync_delay_ms || control->sync_fails || control->logs_syncs);
@@ -240,8 +277,8 @@ static int sync_file(int file, int (*real)(int)) {
         for (int64_t left = control->sync_delay_ms; left > 0 && control->sync_delay_ms; left -= 100)
             usleep((left < 100 ? left : 100) * 1000);
     }
-    struct stat status;
-    if (control->logs_syncs && fstat(file, &status) == 0) log_sync(status.st_ino, status.st_size);
+    uint64_t id, size;
+    if (control->logs_syncs && identify(file, &id, &size)) log_sync(id, size);
     return real(file);
 }
 

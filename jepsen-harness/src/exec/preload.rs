@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 use rustix::time::{ClockId, clock_gettime};
@@ -54,7 +55,7 @@ pub(super) struct Preload {
     sync_log: PathBuf,
     data: PathBuf,
     skew: Skew,
-    /// The size of each file, by inode, at the start of a power-loss fault.
+    /// The size of each file, by its id, at the start of a power-loss fault.
     durable: HashMap<u64, u64>,
 }
 
@@ -163,7 +164,7 @@ impl Preload {
                 // between.
                 self.set(Word::LogsSyncs, 1)?;
                 self.durable =
-                    files(&self.data).iter().map(|(_, it)| (it.ino(), it.len())).collect();
+                    files(&self.data).iter().map(|(_, it)| (id_of(it), it.len())).collect();
             }
         }
         Ok(before)
@@ -201,24 +202,56 @@ impl Preload {
         Ok(if count > 0 { Effect::Measured(text) } else { Effect::None(text + unseen) })
     }
 
-    /// Truncates each file to its last synced size, and returns the number of bytes removed.
+    /// Takes back the writes to each file since its last sync, and returns the number of their bytes.
     fn drop_unsynced(&mut self) -> io::Result<u64> {
         let log = fs::read(&self.sync_log)?;
-        for [inode, size] in log.as_chunks::<8>().0.as_chunks::<2>().0 {
-            let durable = self.durable.entry(u64::from_ne_bytes(*inode)).or_default();
-            *durable = u64::from_ne_bytes(*size).max(*durable);
+        let mut overwritten: HashMap<u64, Vec<(u64, &[u8])>> = HashMap::new();
+        for (id, position, old) in entries(&log) {
+            if old.is_empty() {
+                let durable = self.durable.entry(id).or_default();
+                *durable = position.max(*durable);
+                overwritten.retain(|other, _| id != 0 && *other != id);
+            } else {
+                overwritten.entry(id).or_default().push((position, old));
+            }
         }
-        let durable = |inode| self.durable.get(&inode).copied().unwrap_or_default();
+        let durable = |id| self.durable.get(&id).copied().unwrap_or_default();
         let mut lost = 0;
         for (path, metadata) in files(&self.data) {
-            let size = durable(metadata.ino()).max(durable(0));
-            if size < metadata.len() {
-                OpenOptions::new().write(true).open(path)?.set_len(size)?;
-                lost += metadata.len() - size;
+            let size = durable(id_of(&metadata)).max(durable(0)).min(metadata.len());
+            let overwritten = overwritten.remove(&id_of(&metadata)).unwrap_or_default();
+            if size == metadata.len() && overwritten.is_empty() {
+                continue;
             }
+            let file = OpenOptions::new().write(true).open(path)?;
+            for (position, old) in overwritten.into_iter().rev() {
+                file.write_all_at(old, position)?;
+                lost += size.saturating_sub(position).min(old.len() as u64);
+            }
+            file.set_len(size)?;
+            lost += metadata.len() - size;
         }
         Ok(lost)
     }
+}
+
+/// Returns the id that `identify` in `preload.c` gives a file.
+fn id_of(metadata: &Metadata) -> u64 {
+    let born = metadata.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    let born = born.and_then(|it| u64::try_from(it.as_nanos()).ok()).unwrap_or_default();
+    metadata.ino().wrapping_add(born << 20)
+}
+
+/// Reads the entries that `log_entry` in `preload.c` has written. Each has a file's id, and either
+/// the position and the old bytes of a write, or the size at a sync and no bytes.
+fn entries(mut log: &[u8]) -> impl Iterator<Item = (u64, u64, &[u8])> {
+    std::iter::from_fn(move || {
+        let (head, rest) = log.split_first_chunk::<24>()?;
+        let [id, position, length] = [0, 1, 2].map(|at| u64::from_ne_bytes(head.as_chunks().0[at]));
+        let (old, rest) = rest.split_at_checked(length.try_into().ok()?)?;
+        log = rest;
+        Some((id, position, old))
+    })
 }
 
 /// Returns the counter of the calls that a fault affects, and a description of those calls.
