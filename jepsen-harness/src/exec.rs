@@ -17,6 +17,7 @@ mod cuts;
 mod damage;
 mod faults;
 mod load;
+mod model;
 mod nodes;
 mod peers;
 mod preload;
@@ -43,7 +44,7 @@ use crate::outcome::{Claim, Outcome, Recording};
 use crate::recorder::Histories;
 use crate::verdict::{Row, Verdict};
 use crate::workload::{Load, Size};
-use config::Config;
+use config::{Config, FaultList};
 use load::{Clients, Tally};
 use nodes::Nodes;
 use workload::Workload;
@@ -149,7 +150,8 @@ impl Test {
             let level = choices.level.as_ref().or(config.levels.get(name));
             workloads.push((workload, workload.claim(level.map(String::as_str), config)?));
         }
-        let given = choices.faults.as_ref().or(config.faults.as_ref());
+        let in_file = config.faults.as_ref().map(FaultList::text);
+        let given = choices.faults.as_ref().or(in_file.as_ref());
         let own = config.nemeses()?;
         let usual = std::iter::once(USUAL_FAULTS).chain(own.iter().map(|it| it.name));
         let list = given.cloned().unwrap_or_else(|| usual.collect::<Vec<_>>().join(","));
@@ -199,6 +201,9 @@ impl Test {
             || fs::create_dir_all(&run.directory).and_then(|()| run.directory.canonicalize());
         let directory =
             make().with_context(|| format!("cannot make {}", run.directory.display()))?;
+        for (workload, claim) in &self.workloads {
+            model::try_out(*workload, claim, &directory, run.size).await?;
+        }
         let plural = if self.config.nodes == 1 { "" } else { "s" };
         progress(&format!("starting {} node{plural}", self.config.nodes));
         let claims = self.workloads.iter().map(|(_, claim)| claim.clone()).collect();

@@ -267,7 +267,7 @@ fn faults(outcome: &Outcome) -> Markup {
                         thead {
                             tr {
                                 th { "fault" } th class="number" { "at" } th class="number" { "held" }
-                                th class="number" { "one leader again after" }
+                                th class="number" { "recovered after" }
                                 th class="number" { "writes again after" }
                                 th class="number" { "longest outage" } th { "measured effect" }
                             }

@@ -84,7 +84,7 @@ impl Summary {
             self.windows,
         );
         let width = self.faults.keys().map(String::len).max().unwrap_or(0).max(5);
-        let head = "median and max, ms:  one leader  writes again  longest outage   fault to write   within 1 s";
+        let head = "median and max, ms:   recovered  writes again  longest outage   fault to write   within 1 s";
         let _ = writeln!(text, "  {:width$}  times  {head}", "fault");
         for (kind, healing) in &self.faults {
             let of = |times: &[u64]| {

@@ -25,7 +25,7 @@ pub(super) struct Config {
     #[serde(default = "one")]
     pub(super) nodes: usize,
     /// The default faults, for a run that specifies none.
-    pub(super) faults: Option<String>,
+    pub(super) faults: Option<FaultList>,
     pub(super) fault_order: Option<FaultOrder>,
     /// The user's own faults, by name.
     #[serde(default)]
@@ -44,6 +44,24 @@ pub(super) struct Config {
     /// The directory that contains the configuration file. Every command runs in it.
     #[serde(skip)]
     pub(super) directory: PathBuf,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged, expecting = "expected an array of faults, or a string as for --faults")]
+pub(super) enum FaultList {
+    Joined(String),
+    Each(Vec<String>),
+}
+
+impl FaultList {
+    /// Returns the list as `--faults` spells it.
+    pub(super) fn text(&self) -> String {
+        match self {
+            Self::Joined(text) => text.clone(),
+            Self::Each(faults) if faults.is_empty() => "none".to_owned(),
+            Self::Each(faults) => faults.join(","),
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]

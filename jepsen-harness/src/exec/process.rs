@@ -12,9 +12,12 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::Instant;
 
 /// The maximum number of lines from the end of a log that an error message shows. `TAIL_BYTES`
-/// limits their size.
+/// limits how much of the log is read.
 const TAIL_LINES: usize = 8;
-const TAIL_BYTES: u64 = 2_000;
+const TAIL_BYTES: u64 = 64 << 10;
+/// How many of the first lines of a longer output are shown too, and how much of each line.
+const HEAD_LINES: usize = 3;
+const LINE_CHARACTERS: usize = 250;
 
 /// A running command in its own process group. Dropping it kills all of its processes.
 pub(super) struct Process {
@@ -156,6 +159,7 @@ fn send(id: i32, signal: Signal) -> bool {
 }
 
 /// Formats the last lines of a log for an error message, indented and without control characters.
+/// The latest command's first lines are included, because a server names a wrong flag before its usage.
 pub(super) fn tail(log: &Path) -> String {
     let mut bytes = Vec::new();
     let read = fs::File::open(log).and_then(|mut file| {
@@ -164,10 +168,21 @@ pub(super) fn tail(log: &Path) -> String {
     });
     let text =
         String::from_utf8_lossy(&bytes).replace(|it: char| it.is_control() && it != '\n', " ");
-    let lines: Vec<&str> = text.lines().collect();
+    let cut = |line: &str| line.chars().take(LINE_CHARACTERS).collect();
+    let mut lines: Vec<String> = text.lines().map(cut).collect();
     if read.is_err() || lines.is_empty() {
         return format!("{} is empty", log.display());
     }
-    let last = lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n    ");
+    let end = lines.len().saturating_sub(TAIL_LINES);
+    match lines[..end].iter().rposition(|it| it.starts_with("--- ")) {
+        Some(heading) if !lines[end..].iter().any(|it| it.starts_with("--- ")) => {
+            if heading + 1 + HEAD_LINES < end {
+                lines.splice(heading + 1 + HEAD_LINES..end, ["...".to_owned()]);
+            }
+            lines.drain(..heading);
+        }
+        Some(_) | None => drop(lines.drain(..end)),
+    }
+    let last = lines.join("\n    ");
     format!("{} ends with:\n    {last}", log.display())
 }

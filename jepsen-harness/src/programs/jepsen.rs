@@ -350,6 +350,12 @@ fn text(seed: u64, directory: &Path, outcome: &Outcome) -> String {
     for (headline, drawing) in outcome.counterexamples() {
         drawings.extend([headline, ":\n\n".into(), drawing, "\n".into()]);
     }
+    // `lincheck.json` does not name a model program, because a data file must not start one.
+    for workload in outcome.workloads.iter().filter(|it| it.claim.property.model.is_some()) {
+        let arguments = workload.claim.property.arguments();
+        let history = command::quoted(&workload.history.to_string_lossy());
+        drawings.extend([format!("  to check again: lincheck check {arguments} {history}\n")]);
+    }
     format!(
         "seed {seed}: {}\n{}\n{}  availability: {}\n  report: {}\n",
         outcome.verdict(),

@@ -83,7 +83,7 @@ fn a_system_that_does_not_work_is_undecided() {
         "nothing succeeded; the last error was \"refused\"",
     );
     assert_run(
-        &system("start = 'echo bad flag; exit 5'\nready = 'false'", ONE_WORKLOAD, refuses),
+        &system("start = 'echo bad flag; seq 100; exit 5'\nready = 'false'", ONE_WORKLOAD, refuses),
         SHORT,
         3,
         "bad flag",
@@ -234,7 +234,10 @@ fn own_faults_run_in_the_listed_order_and_must_have_an_effect() {
     let directory = sets(&(fault("a", "check = 'true'") + &fault("b", "")), "");
     let says =
         "b@1: fault.b.inject ran; no operation failed, and there is no command fault.b.check";
-    assert_run(&directory, "--faults b@1,a@0:10ms --fault-order listed --seconds 7", 3, says);
+    let config = directory.path().join("system.toml");
+    let schedule = "faults = ['b@1', 'a@0:10ms']\nfault_order = 'listed'\n".to_owned();
+    fs::write(&config, schedule + &fs::read_to_string(&config).unwrap()).unwrap();
+    assert_run(&directory, "--seconds 7", 3, says);
     let calls = fs::read_to_string(directory.path().join("calls")).unwrap();
     assert_eq!(calls, "+b 1\n-b\n+a 0\n-a\n");
 }
@@ -249,14 +252,14 @@ fn a_workload_of_ones_own_is_judged_by_its_model_and_drawn_in_the_report() {
     let directory = system(NODE, table, reply);
     fs::write(directory.path().join("model.sh"), model).unwrap();
     let run = |says, otherwise| format!("{SHORT} --env SAYS={says} --env OTHERWISE={otherwise}");
-    assert_run(&directory, &run("good", "[]"), 0, "history is linearizable");
+    assert_run(&directory, &run("good", "[]"), 0, "--model-program 'cd ");
     assert_run(&directory, &run("<b>bad", "[]"), 1, "-> \"<b>bad\"");
     let report = fs::read_to_string(directory.path().join("out/report.html")).unwrap();
     let frame = report.split("srcdoc=\"").nth(1).unwrap().split('"').next().unwrap();
     assert!(
         frame.contains("&lt;canvas") && frame.contains("(node 0)") && !report.contains("<b>bad")
     );
-    assert_run(&directory, &run("bad", "nonsense"), 2, "the model program printed");
+    assert_run(&directory, &run("bad", "nonsense"), 2, "workload.echo.model printed \"nonsense\"");
 }
 
 #[test]
