@@ -369,8 +369,13 @@ impl<'a> ProgramFormatter<'a> {
 
 impl ModelFormatter<AnyOf<Program>> for ProgramFormatter<'_> {
     fn action(&self, operation: &Operation<ProgramAction>) -> String {
-        let ProgramAction { f, value, result, .. } = &operation.action;
-        let asked = if &**value == "null" { (*f).to_owned() } else { format!("{f} {value}") };
+        let ProgramAction { f, value, fields, result, .. } = &operation.action;
+        let mut asked = if &**value == "null" { (*f).to_owned() } else { format!("{f} {value}") };
+        let is_shown_elsewhere =
+            |name: &str| ["time", "process", "key", "index", "node"].contains(&name);
+        for (name, value) in fields.iter().filter(|(name, _)| !is_shown_elsewhere(name)) {
+            asked = format!("{asked} {}={value}", name.escape_debug());
+        }
         match result.as_deref() {
             // A write usually returns nothing, or repeats its value.
             Some(result) if &**value != "null" && [&**value, "null"].contains(&result) => asked,

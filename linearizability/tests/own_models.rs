@@ -210,3 +210,11 @@ fn decimals_keep_every_digit() {
     let read = ["1 read x null 1.00000000000000000001", "1 write x 2 2"];
     assert_check(&["--initial", "1.00000000000000000001"], &read, 0, "legal");
 }
+
+#[test]
+fn a_counterexample_shows_the_fields_that_the_program_got() {
+    let operations = [r#"0 push k 1,"priority":3 null"#, "0 pop k null 2"];
+    let options = [STACK[0], STACK[1], "--initial", "[]"];
+    assert_check(&options, &operations, 1, "taken for arrays of states");
+    assert_check(&options, &[r#"0 pop k null,"priority":3 2"#], 1, "pop priority=3 -> 2");
+}

@@ -74,11 +74,13 @@ impl Asked<'_> {
         if !matches!(report.finding, Finding::Undecided { .. }) {
             return self.with_orders(report, document, model, formatter);
         }
-        let mut answer = self.key_by_key(document, model, formatter);
-        let note = "the search across keys gave up, so a violation that spans keys and lies within \
-                    the skew would have been missed";
-        answer.report.notes.extend((answer.is_legal() && keys > 1).then(|| note.to_owned()));
-        answer
+        let answer = self.key_by_key(document, model, formatter);
+        if !answer.is_legal() || keys == 1 {
+            return answer;
+        }
+        let reason = "each key is legal by itself, but the search for one order of all keys gave up; a \
+                      smaller --clock-skew makes it easier";
+        self.undecided(answer, reason.to_owned())
     }
 
     /// Works like `object`, but keeps each client's own order only among its operations on one key.
@@ -358,8 +360,15 @@ impl Asked<'_> {
             program.map_err(|error| format!("cannot start the model program: {error}"))?;
         let model = AnyOf(program.omitting(self.options.omitted_fields.iter().cloned()));
         let document = self.read(&model.0, |_| {})?;
-        let answer =
+        let mut answer =
             self.object(&document, &model, &ProgramFormatter::new(&model.0, &document.names));
+        if answer.is_illegal()
+            && matches!(self.options.assumptions.initial(), Some(Datum::Vector(_)))
+        {
+            let note = "the model program's replies were taken for arrays of states: [] means that an \
+                        operation is impossible, and [[]] that it leaves the empty state";
+            answer.report.notes.push(note.to_owned());
+        }
         model.0.finish().map_or(Ok(answer), |failure| Err(failure.into()))
     }
 
