@@ -46,7 +46,7 @@ def test_the_guide_shows_the_files_of_the_store():
 
 def test_the_guide_shows_the_workload_and_the_model_of_the_database():
     assert block("toml", 1) in (HERE / "database/system.toml").read_text()
-    assert block("python", 1) == (HERE / "database/stack.py").read_text()
+    assert block("python", 1) == (HERE / "database/stack_model.py").read_text()
 
 
 @pytest.mark.parametrize("bug", ["none", "stale-reads", "lost-writes", "corrupt-values", "corrupt-bytes"])

@@ -44,7 +44,7 @@ struct Stay {
 /// The positions of the operations that break a rule, and a sentence about them.
 type Broken = (Vec<usize>, String);
 
-struct Stays<'a> {
+struct Traffic<'a> {
     operations: &'a [Operation<QueueCall>],
     /// Sorted by the latest moment at which the value enters.
     stays: Vec<Stay>,
@@ -76,7 +76,7 @@ fn decide(
     {
         return None;
     }
-    let mut all = Stays { operations, stays: Vec::new(), empties: Vec::new(), is_certain: true };
+    let mut all = Traffic { operations, stays: Vec::new(), empties: Vec::new(), is_certain: true };
     if let Err(broken) = all.pair() {
         return Some(Err(broken));
     }
@@ -84,7 +84,7 @@ fn decide(
     (order.is_ok() || all.is_certain).then_some(order)
 }
 
-impl Stays<'_> {
+impl Traffic<'_> {
     fn span(&self, at: usize) -> Span {
         let operation = &self.operations[at];
         Span { from: operation.invoked, to: operation.returned.unwrap_or(NEVER) }
@@ -112,7 +112,7 @@ impl Stays<'_> {
                     named.push((value, true, it.invoked, at));
                 }
                 QueueCall::Dequeue { taken: Taken::Nothing } if it.is_known() => {
-                    self.empties.push(at)
+                    self.empties.push(at);
                 }
                 QueueCall::Dequeue { taken: Taken::Nothing } => {}
                 QueueCall::Dequeue { taken: Taken::Unknown } => blind.push((it.invoked, at)),
@@ -232,14 +232,14 @@ impl Stays<'_> {
                 broken.0.len()
             );
             broken.0.push(longest.enqueue);
-            self.name_departure(longest, &mut broken);
+            Self::name_departure(longest, &mut broken);
             now = longest.leaves.from;
         }
         broken
     }
 
     /// Ends a sentence with the first moment at which a value can have left.
-    fn name_departure(&self, stay: &Stay, (positions, reason): &mut Broken) {
+    fn name_departure(stay: &Stay, (positions, reason): &mut Broken) {
         let Some(dequeue) = stay.dequeue else {
             return reason.push_str("the end, since no dequeue took that value.");
         };
@@ -281,7 +281,7 @@ impl Stays<'_> {
                         queue.\nBut {2} had returned while that value was still there, which was until ";
                     let positions = [oldest.enqueue, enqueue].into_iter().chain(dequeue).collect();
                     let mut broken = (positions, reason.to_owned());
-                    self.name_departure(oldest, &mut broken);
+                    Self::name_departure(oldest, &mut broken);
                     return Err(broken);
                 }
                 is_placed[next] = true;

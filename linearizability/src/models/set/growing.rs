@@ -77,9 +77,9 @@ impl Growth<'_> {
         let (mut floor, mut last) = (Bound::default(), None::<(usize, &Elements)>);
         for equals in reads.chunk_by(|one, other| one.0 == other.0) {
             let mut ready = floor;
-            for &(_, read, seen) in equals {
-                if let Some((before, its)) = last.filter(|(_, its)| *its != seen)
-                    && let Some(value) = its.iter().find(|value| !seen.contains(*value))
+            for &(_, read, shown) in equals {
+                if let Some((before, its)) = last.filter(|(_, its)| *its != shown)
+                    && let Some(value) = its.iter().find(|value| !shown.contains(*value))
                 {
                     let reason = "Nothing is removed from this set, so the larger of two reads has all \
                         that the other has. But only {0} shows {?}, and {1} has no fewer elements.";
@@ -87,12 +87,12 @@ impl Growth<'_> {
                 }
                 if read == equals[0].1 {
                     let is_new = |value: &Token| last.is_none_or(|(_, its)| !its.contains(*value));
-                    for value in seen.iter().filter(is_new) {
+                    for value in shown.iter().filter(is_new) {
                         let own = unread.remove(&value).unwrap_or_default();
                         ready = ready.max(self.element(value, own, floor, Some(read))?);
                     }
                 }
-                last = Some((read, seen));
+                last = Some((read, shown));
             }
             for (_, read, _) in equals {
                 floor = floor.max(self.place(*read, ready)?);

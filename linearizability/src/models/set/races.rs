@@ -60,8 +60,8 @@ pub(super) fn settlements(operations: &[Step]) -> Vec<Step> {
             let test = soon.find(|at| !is_write(at));
             let (earlier, later) = reads.split_at(reads.partition_point(|it| it.0 < end));
             let mut observers = test.into_iter().chain(later.first().map(|it| it.2));
-            let sees = |at: &usize| operations[*at].returned < Some(steady);
-            let (index, call) = if let Some(observer) = observers.clone().find(sees) {
+            let is_steady = |at: &usize| operations[*at].returned < Some(steady);
+            let (index, call) = if let Some(observer) = observers.clone().find(is_steady) {
                 let seen = match &operations[observer].action.call {
                     SetCall::Read { seen } => seen.contains(value),
                     SetCall::Contains { seen, .. } => *seen,
