@@ -76,7 +76,7 @@ impl Growth<'_> {
         // The latest bound of the reads that are placed, and the last of these reads.
         let (mut floor, mut last) = (Bound::default(), None::<(usize, &Elements)>);
         for equals in reads.chunk_by(|one, other| one.0 == other.0) {
-            let mut ready = floor;
+            let mut added = floor;
             for &(_, read, shown) in equals {
                 if let Some((before, its)) = last.filter(|(_, its)| *its != shown)
                     && let Some(value) = its.iter().find(|value| !shown.contains(*value))
@@ -89,13 +89,13 @@ impl Growth<'_> {
                     let is_new = |value: &Token| last.is_none_or(|(_, its)| !its.contains(*value));
                     for value in shown.iter().filter(is_new) {
                         let own = unread.remove(&value).unwrap_or_default();
-                        ready = ready.max(self.element(value, own, floor, Some(read))?);
+                        added = added.max(self.element(value, own, floor, Some(read))?);
                     }
                 }
                 last = Some((read, shown));
             }
             for (_, read, _) in equals {
-                floor = floor.max(self.place(*read, ready)?);
+                floor = floor.max(self.place(*read, added)?);
             }
         }
         for own in elements().filter(|own| unread.contains_key(&own[0].0)) {
