@@ -2,15 +2,15 @@
 //! only once.
 //!
 //! ```
-//! use ringleader_node::embed::{BoxError, Config, Member, StateMachine};
+//! use ringleader_node::embed::{BoxError, Config, Context, Halt, Member, StateMachine};
 //!
 //! #[derive(Default)]
 //! struct Text(Vec<u8>);
 //!
 //! impl StateMachine for Text {
-//!     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+//!     fn apply(&mut self, _: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
 //!         self.0.extend(command);
-//!         Vec::new()
+//!         Ok(Vec::new())
 //!     }
 //!     fn query(&self, _query: &[u8]) -> Vec<u8> {
 //!         self.0.clone()

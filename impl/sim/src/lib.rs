@@ -4,15 +4,15 @@
 //! [`embed`] runs an application's state machine in a cluster under faults:
 //!
 //! ```
-//! use ringleader_replica::embed::{BoxError, StateMachine}; // also in `ringleader_node::embed`
+//! use ringleader_replica::embed::{BoxError, Context, Halt, StateMachine}; // also in `ringleader_node::embed`
 //! use ringleader_sim::embed::simulate;
 //!
 //! #[derive(Default)]
 //! struct Last(Vec<u8>);
 //!
 //! impl StateMachine for Last {
-//!     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-//!         std::mem::replace(&mut self.0, command.to_vec())
+//!     fn apply(&mut self, _: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
+//!         Ok(std::mem::replace(&mut self.0, command.to_vec()))
 //!     }
 //!     fn query(&self, _query: &[u8]) -> Vec<u8> {
 //!         self.0.clone()
