@@ -85,7 +85,7 @@ impl Scale {
         relaxed: 1024,
         relaxed_steps: 1 << 12,
         witness: WITNESS_STEPS_FIRST,
-        states: 1 << 14,
+        states: 1 << 11,
     };
 
     /// Tiny thresholds, with which a short history exercises all code paths of a long one. See
