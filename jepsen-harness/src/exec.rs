@@ -88,7 +88,7 @@ pub(crate) struct Test {
     config: &'static Config,
     workloads: Vec<(Workload, Claim)>,
     faults: Vec<Fault>,
-    /// The default faults that this system's file does not allow, each with the reason.
+    /// The default faults, or parts of faults, that this system's file does not allow, each with the reason.
     left_out: Vec<String>,
     timing: Timing,
 }
@@ -173,6 +173,14 @@ impl Test {
             if let Some(obstacle) = faults::obstacle(fault, config) {
                 bail!("the fault {fault} {obstacle}");
             }
+        }
+        let cuts_power = |it: &Fault| it.parts().iter().any(|it| it.name == "power-loss");
+        if faults.iter().any(cuts_power) && config.node.disk != config::Disk::Loop {
+            left_out.push(
+                "the loss of renames, deletions and overwrites through mmap or stdio, which needs \
+                 node.disk = \"loop\""
+                    .to_owned(),
+            );
         }
         let timing = Timing::default().with(config.fault_order, config.node.failover_seconds);
         let timing = timing.with(choices.fault_order, choices.failover_seconds);

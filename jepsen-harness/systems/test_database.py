@@ -142,7 +142,7 @@ def test_a_power_loss_takes_back_unsynced_writes_into_a_preallocated_log(run, tm
         os.fsync(self.log.fileno())"""
     truncate = "self.log.truncate(path.stat().st_size - len(torn))"
     source.write_text(source.read_text().replace(truncate, f"{truncate}\n        {preallocate}"))
-    run(0, "power-loss", workload="grow-set", nodes=1)
+    assert "overwrites through mmap" in json.dumps(run(0, "power-loss", workload="grow-set", nodes=1))
     source.write_text(source.read_text().replace("os.fdatasync(self.log.fileno())", "pass"))
     found = run(1, "power-loss", workload="grow-set", nodes=1, settings="lag_seconds = 0")
     assert violated(found) == ["history satisfies final-read"]
