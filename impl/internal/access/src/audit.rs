@@ -20,7 +20,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 const QUEUE_BYTES_MAX: usize = 8 << 20;
@@ -54,7 +54,10 @@ pub struct AuditLog {
     arrived: Notify,
     /// The total number of records queued so far. `written` counts those that have left the queue.
     queued: Cell<u64>,
-    written: watch::Sender<u64>,
+    written: Cell<u64>,
+    /// Wakes those who wait for `written`. A `watch` would wake them in a random order, which no seed of
+    /// the simulator could repeat.
+    flushed: Notify,
     dropped: Cell<u64>,
     stored_bytes: Cell<u64>,
     has_failed: Cell<bool>,
@@ -73,7 +76,8 @@ impl AuditLog {
             queue: RefCell::default(),
             arrived: Notify::new(),
             queued: Cell::new(0),
-            written: watch::Sender::new(0),
+            written: Cell::new(0),
+            flushed: Notify::new(),
             dropped: Cell::new(0),
             stored_bytes: Cell::new(0),
             has_failed: Cell::new(false),
@@ -215,7 +219,12 @@ impl AuditLog {
     /// Waits until all records queued so far are durable, but for at most `FLUSH_MAX`.
     pub async fn flush(&self) {
         let queued = self.queued.get();
-        let _ = timeout(FLUSH_MAX, self.written.subscribe().wait_for(|it| *it >= queued)).await;
+        let durable = async {
+            while self.written.get() < queued {
+                self.flushed.notified().await;
+            }
+        };
+        let _ = timeout(FLUSH_MAX, durable).await;
     }
 
     async fn run(self: Rc<Self>, directory: PathBuf, mut files: Option<Files>) {
@@ -255,8 +264,9 @@ impl AuditLog {
         self.queue.borrow_mut().drain(..length);
         self.stored_bytes.set(files.bytes());
         self.dropped.update(|it| it + dropped);
-        debug_assert!(*self.written.borrow() <= queued, "the count of durable records went back");
-        self.written.send_replace(queued);
+        debug_assert!(self.written.get() <= queued, "the count of durable records went back");
+        self.written.set(queued);
+        self.flushed.notify_waiters();
         Ok(files)
     }
 
