@@ -153,7 +153,7 @@ def on_hosts(ssh, hosts):
         "ports": [7000] * 3,
         "shell": f"{ssh} nsenter --net=/run/netns/{hosts}-$NODE_ID sh",
         "cut": 'ip route add blackhole "$OTHER_HOST"',
-        "mend": 'ip route del blackhole "$OTHER_HOST"',
+        "uncut": 'ip route del blackhole "$OTHER_HOST"',
     }
 
 
@@ -161,7 +161,7 @@ def on_hosts(ssh, hosts):
 def test_hosts_are_cut_off_through_ssh_and_a_cut_must_work(command, ssh, hosts):
     said = run(0, command("isolate-leader", 4, **on_hosts(ssh, hosts)))
     assert "on 4 links before the cut, and on 0 after" in said
-    said = run(3, command("isolate-leader", 4, **{**on_hosts(ssh, hosts), "cut": "true", "mend": "true"}))
+    said = run(3, command("isolate-leader", 4, **{**on_hosts(ssh, hosts), "cut": "true", "uncut": "true"}))
     assert "and on 4 after" in said
 
 

@@ -112,7 +112,7 @@ pub(super) struct Node {
     pub(super) resume: Option<String>,
     /// The commands that drop the node's packets to another node, let them pass again, and test that.
     pub(super) cut: Option<String>,
-    pub(super) mend: Option<String>,
+    pub(super) uncut: Option<String>,
     pub(super) reaches: Option<String>,
     #[serde(default)]
     pub(super) network: Network,
@@ -165,7 +165,7 @@ impl Node {
                 "node.pause and node.resume go together",
             ),
             (self.pause.is_some() && self.ready.is_none(), "node.pause needs node.ready"),
-            (self.cut.is_some() != self.mend.is_some(), "node.cut and node.mend go together"),
+            (self.cut.is_some() != self.uncut.is_some(), "node.cut and node.uncut go together"),
             (self.cut.is_some() && self.has_proxies(), "node.cut needs node.hosts"),
             (self.cut.is_some() && !can_probe, "node.cut needs node.shell or node.reaches"),
             (self.reaches.is_some() && !has_cuts, "node.reaches needs node.cut"),

@@ -10,7 +10,7 @@ use crate::nemesis::Effect;
 
 /// The commands for a network namespace of the harness, in which no other route can be harmed.
 const CUT: &str = "ip route replace blackhole \"$OTHER_HOST\"";
-const MEND: &str = "ip route flush exact \"$OTHER_HOST\"";
+const UNCUT: &str = "ip route flush exact \"$OTHER_HOST\"";
 const REACHES: &str = "timeout 2 bash -c ': >\"/dev/tcp/$OTHER_HOST/$OTHER_PORT\"'";
 
 /// The time limit of a probe, which includes opening a shell on another host.
@@ -41,8 +41,8 @@ impl Nodes<'_> {
         let before = self.count_open(&links).await?;
         for link in &links {
             let cut = self.link_call("node.cut", node.cut.as_deref().unwrap_or(CUT), *link);
-            let mend = self.link_call("node.mend", node.mend.as_deref().unwrap_or(MEND), *link);
-            self.change(&cut, Some(mend)).await?;
+            let uncut = self.link_call("node.uncut", node.uncut.as_deref().unwrap_or(UNCUT), *link);
+            self.change(&cut, Some(uncut)).await?;
         }
         let after = self.count_open(&links).await?;
         let text = format!(

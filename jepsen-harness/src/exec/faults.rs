@@ -48,7 +48,7 @@ pub(super) fn obstacle(fault: &Fault, config: &Config) -> Option<&'static str> {
             Some("needs the proxies, which node.hosts and node.network replace")
         }
         (Harm::Links(..), _) if node.hosts.is_some() && node.cut.is_none() => {
-            Some("needs the commands node.cut and node.mend")
+            Some("needs the commands node.cut and node.uncut")
         }
         (Harm::Unplug, _) if node.network != Network::Namespaces => {
             Some("needs node.network = \"namespaces\"")

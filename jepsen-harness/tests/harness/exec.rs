@@ -318,7 +318,7 @@ fn a_wrong_configuration_is_refused_with_its_cause() {
         ("", "--faults kill@1", "names no node; they are 0 to 0"),
         ("", "--faults kill:30s", "is too short for 1 faults; at least 32"),
         ("hosts = ['127.0.0.1', '127.0.0.2']", SHORT, "node.hosts has 2 hosts for 1 nodes"),
-        ("cut = 'true'\nmend = 'true'", SHORT, "node.cut needs node.hosts"),
+        ("cut = 'true'\nuncut = 'true'", SHORT, "node.cut needs node.hosts"),
         ("kill = 'true'", "--faults pause", "needs the commands node.pause and node.resume"),
         ("shell = 'sh'", "--faults full-disk", "needs nodes that are local processes"),
         ("shell = 'echo no route; false'", SHORT, "no route"),
