@@ -108,8 +108,8 @@ impl Nodes<'_> {
     /// not reach its server.
     async fn ensure_down(&mut self, id: usize) -> Result<()> {
         let (address, has_hosts) = (self.all[id].address, self.config.node.hosts.is_some());
-        let patience = if self.are_services() { self.config.start_time() } else { Duration::ZERO };
-        let deadline = Instant::now() + patience;
+        let wait = if self.are_services() { self.config.start_time() } else { Duration::ZERO };
+        let deadline = Instant::now() + wait;
         // A container that is gone does not even refuse a connection.
         let time_limit = if has_hosts { SILENCE } else { QUESTION_MAX };
         while timeout(time_limit, TcpStream::connect(address))

@@ -225,10 +225,10 @@ impl<'a> Nodes<'a> {
         let start = Instant::now();
         while start.elapsed() < self.config.start_time() {
             // A deposed leader may claim to lead for a while, so several claims get time to settle.
-            let patience = QUESTION_MAX.min(self.config.start_time()) / 2;
+            let wait = QUESTION_MAX.min(self.config.start_time()) / 2;
             match self.claimants(None).await?[..] {
                 [leader] => return Ok(Some(leader)),
-                [first, ..] if start.elapsed() >= patience => return Ok(Some(first)),
+                [first, ..] if start.elapsed() >= wait => return Ok(Some(first)),
                 _ => tokio::time::sleep(POLL).await,
             }
         }
