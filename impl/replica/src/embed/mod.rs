@@ -25,6 +25,7 @@
 //! | `bookkeeping` | the library's own replicated state, and its image in the store |
 //! | `backup` | the backup file, and the first snapshot of a cluster that is created from a backup |
 //! | `state` | the adapter for a machine in memory |
+//! | `replay` | the same state without a host, for the model check of an application |
 //! | `on_disk` | the adapter for a machine with its own storage, and the transfer of its snapshots |
 
 mod application;
@@ -40,6 +41,7 @@ mod keeper;
 mod machine;
 mod members;
 mod on_disk;
+mod replay;
 mod sessions;
 mod state;
 pub mod typed;
@@ -58,6 +60,7 @@ pub use machine::guarded;
 pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};
 pub use members::{Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
 pub use on_disk::OnDisk;
+pub use replay::Replay;
 pub use state::Embedded;
 pub use workers::{Job, Workers};
 

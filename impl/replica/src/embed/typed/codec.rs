@@ -13,6 +13,7 @@ use super::unread::{Tree, find_unread};
 use crate::embed::machine::BoxError;
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use std::cell::Cell;
 
 /// A byte that begins no `MessagePack` value. It precedes a value in JSON, and the fingerprint.
 const MARK: u8 = 0xc1;
@@ -168,9 +169,25 @@ pub fn are_equal<T: Serialize + DeserializeOwned>(one: &[u8], other: &[u8]) -> b
     of(one).is_some_and(|it| Some(it) == of(other))
 }
 
+thread_local! {
+    static HAS_SMALL_STATES: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work`, during which this thread decodes states on its own stack. A model check decodes
+/// millions of small states, and a thread for each would take most of its time.
+pub fn with_small_states<T>(work: impl FnOnce() -> T) -> T {
+    let before = HAS_SMALL_STATES.replace(true);
+    let result = work();
+    HAS_SMALL_STATES.set(before);
+    result
+}
+
 fn on_large_stack<T: Send>(
     work: impl FnOnce() -> Result<T, BoxError> + Send,
 ) -> Result<T, BoxError> {
+    if HAS_SMALL_STATES.get() {
+        return work();
+    }
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(STATE_STACK_BYTES);
         let ended = thread.spawn_scoped(scope, work)?.join();

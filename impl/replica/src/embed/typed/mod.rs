@@ -10,7 +10,7 @@ mod fingerprint;
 mod tests;
 mod unread;
 
-pub use codec::{are_equal, decode, encode, restate};
+pub use codec::{are_equal, decode, encode, restate, with_small_states};
 
 use super::context;
 use super::machine::{self, BoxError, Halt, Records};
