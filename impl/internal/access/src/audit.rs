@@ -229,7 +229,8 @@ impl AuditLog {
 
     async fn run(self: Rc<Self>, directory: PathBuf, mut files: Option<Files>) {
         loop {
-            if self.is_full() {
+            // Look again without a new record, because a collector may have removed files.
+            if self.problem().is_some() {
                 let _ = timeout(RETRY_INTERVAL, self.arrived.notified()).await;
             } else {
                 self.arrived.notified().await;

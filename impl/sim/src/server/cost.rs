@@ -19,11 +19,13 @@ const BYTES_MAX: u64 = 16 << 20;
 
 const LOOK_INTERVAL_MS: u64 = 200;
 
-/// Polls the costs of all replicas until the run ends or a cost exceeds its bound.
+/// Polls the costs of all replicas until the run ends or a cost exceeds its bound. The operator's
+/// collector of audit files shares this timer.
 pub(super) async fn watch(world: Rc<World>) {
     loop {
         sleep_ms(LOOK_INTERVAL_MS).await;
         for machine in world.nodes() {
+            super::operator::collect_audit_files(&world, &machine);
             for (group, costs) in
                 each_replica(&machine, |group, it| (group, it.state().tables().costs()))
             {

@@ -8,6 +8,9 @@ pub(super) const ROOT: (&str, &str) = ("ROOT", "secret");
 /// The time within which a changed right must take effect, even on a server that is cut off.
 pub(super) const GRACE_MS: u64 = 2_000;
 
+/// The value of `audit_bytes` in [`SETTINGS`].
+pub(super) const AUDIT_BYTES: u64 = 524_288;
+
 pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\npeer_secret_file = \"/peer.secret\"\naccess_secret_file = \"/access.secret\"\naudit_bytes = 524288";
 
 /// Returns the content of the credentials file or of a secret file. These files are not on the

@@ -3,7 +3,7 @@
 
 use super::connection::{Connections, NO_ANSWER};
 use super::exemptions::Exemption;
-use super::files::CONFIGURATION;
+use super::files::{CONFIGURATION, DATA, FileSystem};
 use super::machine::{Ending, Machine, Role, Sequel};
 use super::nemesis::MACHINES_MAX;
 use super::plan::FOUNDERS;
@@ -12,9 +12,11 @@ use super::{encryption, process, supervisor};
 use crate::random::Random;
 use ringleader::simulated::{self, Console, Failure};
 use ringleader_node::LocalBoxFuture;
+use ringleader_node::system::Files as _;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
+use std::path::Path;
 use std::rc::Rc;
 
 /// How long one run of `init` waits for its seeds.
@@ -184,6 +186,27 @@ pub(super) async fn repeat_lost_deletions(world: Rc<World>) {
             json!({ "PointInTimeRecoveryEnabled": false });
         client.native(at, "UpdateContinuousBackups", request.to_string().as_bytes()).await;
         client.http(at, ("POST", "/ringleader/check"), &[], b"").await;
+    }
+}
+
+/// Collects all but the newest file of a node's audit log, once the log is so full that the health
+/// report asks for that. The files stay on the disk, where the search for plaintext covers them.
+pub(super) fn collect_audit_files(world: &World, machine: &Machine) {
+    if world.setup.users == 0 {
+        return;
+    }
+    let files = FileSystem { disk: machine.disk.borrow().clone(), configuration: String::new() };
+    let directory = Path::new(DATA).join("audit");
+    let mut names = files.list(&directory).unwrap_or_default();
+    names.retain(|it| it.starts_with("audit-"));
+    let bytes: u64 = names.iter().filter_map(|it| files.length(&directory.join(it))).sum();
+    if bytes > super::keys::AUDIT_BYTES / 4 * 3 {
+        for name in &names[..names.len() - 1] {
+            // A file that a disk fault keeps in place is collected later.
+            if files.rename(&directory.join(name), &Path::new("/audit").join(name)).is_ok() {
+                world.record.count("operator: an audit file is collected");
+            }
+        }
     }
 }
 
