@@ -1,7 +1,7 @@
 //! A deterministic simulator. It runs production code on a simulated network, disks and clocks, all
 //! driven by one seed.
 //!
-//! [`embed`] runs an application's state machine in a cluster under faults:
+//! [`embed`] model-checks an application's state machine, or runs it in a cluster under faults:
 //!
 //! ```
 //! use ringleader_replica::embed::{BoxError, Context, Halt, StateMachine}; // also in `ringleader_node::embed`
@@ -39,7 +39,7 @@
 // | `random`, `queue`, `clock`, `conditions`, `network`, `fault` | seeds, virtual time and message delivery |
 // | `violation`, `digest` | the outcome of a run |
 // | `machine` | any machine under faults |
-// | `embed` | an application's own state machine under faults |
+// | `embed` | an application's own state machine, exhaustively or under faults |
 // | `server` | whole nodes and routers |
 // | `admission` | a hot partition under each generation of admission control |
 // | `dynamo` | Dynamo mode without a server |
@@ -59,10 +59,11 @@ mod queue;
 pub mod random;
 mod violation;
 
-pub mod admission;
 pub mod embed;
 pub mod machine;
 
+#[cfg(feature = "server")]
+pub mod admission;
 #[cfg(feature = "server")]
 mod command;
 #[cfg(feature = "server")]

@@ -1,7 +1,6 @@
 //! The outcome of a check that has failed.
 
-/// The name of the check that a run fails if the history checker gives up.
-#[cfg(feature = "server")]
+/// The name of the check that a run fails if a search gives up.
 pub(crate) const UNDECIDED: &str = "UNDECIDED";
 
 /// A violated property.

@@ -4,7 +4,7 @@
 use super::member::failure;
 use super::oracle::{Oracle, decode, encode};
 use super::subject::Subject;
-use super::world::{Event, Input, World, stamped};
+use super::world::{Event, Input, World};
 use crate::conditions::MS;
 use crate::violation::Violation;
 use ringleader_core::ids::RequestId;
@@ -17,7 +17,7 @@ use std::ops::Range;
 /// first caller sends single commands, as a member does when its cluster includes an earlier
 /// release. The other callers send batches.
 pub(super) const CLIENTS: usize = 6;
-const ATTEMPT_TIMEOUT: u64 = 400 * MS;
+pub(super) const ATTEMPT_TIMEOUT: u64 = 400 * MS;
 
 /// A command or a query that is still in progress.
 struct Operation {
@@ -34,12 +34,12 @@ pub(super) struct Clients {
     callers: Vec<Caller>,
     operations: [Option<Operation>; CLIENTS],
     /// The member that the clients take to be the leader.
-    leader: Option<u8>,
+    pub(super) leader: Option<u8>,
     next_command: usize,
     finished: usize,
-    seen: usize,
+    pub(super) seen: usize,
     /// The commands that were reported to have no effect.
-    refused: Vec<usize>,
+    pub(super) refused: Vec<usize>,
     /// The commands of each caller that its session must apply in order.
     ordered: [BTreeSet<usize>; CLIENTS / 2],
 }
@@ -74,10 +74,10 @@ impl Clients {
 impl<U: Subject> World<'_, U> {
     /// Sends the next attempt of a client's operation, or begins a new operation.
     pub(super) fn attempt(&mut self, client: usize) {
-        let (id, running) = (RequestId(self.next_number()), self.running());
+        let (id, stamp) = (RequestId(self.next_number()), self.stamp());
         let (clients, oracle) = (&mut self.clients, self.oracle.lock());
         let (caller, slot) = (&mut clients.callers[client / 2], &mut clients.operations[client]);
-        if slot.is_none() && clients.next_command == oracle.sent {
+        if slot.is_none() && clients.next_command == oracle.drawn {
             clients.finished += 1;
             return;
         }
@@ -85,7 +85,7 @@ impl<U: Subject> World<'_, U> {
             let command = self.random.chance(700_000).then(|| {
                 let (first, is_batch) = (clients.next_command, client >= 2);
                 let count = if is_batch { self.random.pick(&[1, 1, 2, 4]) } else { 1 };
-                clients.next_command = oracle.sent.min(first + count);
+                clients.next_command = oracle.drawn.min(first + count);
                 if is_batch {
                     clients.ordered[client / 2].extend(first..clients.next_command);
                 }
@@ -98,23 +98,29 @@ impl<U: Subject> World<'_, U> {
             Some((numbers, call)) => {
                 self.coverage.duplicates += u64::from(oracle.positions[numbers.start].is_some());
                 let commands: Vec<_> =
-                    numbers.clone().map(|it| encode(it, oracle.commands[it].len())).collect();
+                    numbers.clone().map(|it| encode(it, oracle.commands[it].length())).collect();
                 let command = if client >= 2 {
                     caller.batch(call, 0, commands.iter().map(Vec::as_slice))
                 } else {
                     caller.request(call, &commands[0])
                 };
-                HostRequest::Write { id, command: stamped(&command, self.now, &mut self.random) }
+                HostRequest::Write { id, command: Request::stamped(&command, stamp) }
             }
             None => HostRequest::Read { id, query: Request::Query(&[]).encode() },
         };
         drop(oracle);
+        let most = if self.is_unlucky(1) { 3 * ATTEMPT_TIMEOUT } else { MS };
+        self.submit(id, request, most);
+    }
+
+    /// Sends an attempt, which arrives within the time `most`, and starts its timeout.
+    pub(super) fn submit(&mut self, id: RequestId, request: HostRequest, most: u64) {
         // Send some attempts to a random member, so that a deposed leader gets requests too.
-        let known = clients.leader.filter(|_| self.random.chance(800_000));
+        let (known, running) =
+            (self.clients.leader.filter(|_| self.random.chance(800_000)), self.running());
         if let Some(to) =
             known.or_else(|| (!running.is_empty()).then(|| self.random.pick(&running)))
         {
-            let most = if self.is_unlucky(1) { 3 * ATTEMPT_TIMEOUT } else { MS };
             self.input((200, most), to, Input::Request(request));
         }
         self.after((ATTEMPT_TIMEOUT, ATTEMPT_TIMEOUT), Event::Answer(id, Outcome::Unknown));
@@ -200,7 +206,7 @@ impl<U: Subject> World<'_, U> {
 /// Checks the position in the command sequence at which a command or a query was answered. The
 /// oracle has already compared the answers at that position, and positions order all operations.
 /// This check is therefore enough to show that the history is linearizable.
-fn check_answer<M>(
+pub(super) fn check_answer<M>(
     oracle: &Oracle<M>,
     command: Option<usize>,
     position: usize,

@@ -58,6 +58,8 @@ pub(super) struct Member<S: EmbeddedState> {
     pub(super) incarnation: u64,
     /// The member's side of a network partition.
     pub(super) side: bool,
+    /// Whether the member runs the old release.
+    pub(super) is_old: bool,
 }
 
 /// Reports an error as a `FAILURE` of the state machine. No fault in this simulation makes the
@@ -67,13 +69,14 @@ pub(super) fn failure(error: impl Display) -> Violation {
 }
 
 impl<S: EmbeddedState> Member<S> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_old: bool) -> Self {
         Self {
             disk: SimulatedDisk::new(),
             process: None,
             position: Arc::default(),
             incarnation: 0,
             side: false,
+            is_old,
         }
     }
 
@@ -101,7 +104,16 @@ impl<S: EmbeddedState> Member<S> {
         let workers = Workers::new(move |job| queue.borrow_mut().push(job));
         let (position, seed) = (Arc::clone(&self.position), config.seed);
         let states = subject.states(
-            Surroundings { member: id, store, disk, limits, workers, position, seed },
+            Surroundings {
+                member: id,
+                store,
+                disk,
+                limits,
+                workers,
+                position,
+                seed,
+                is_old: self.is_old,
+            },
             oracle,
         )?;
         let (mut host, _) = Host::recover(config, states, &log, Now::default()).map_err(failure)?;

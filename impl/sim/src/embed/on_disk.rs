@@ -8,8 +8,9 @@
 //! To get both behaviors from every database, the simulation occasionally calls `sync` without the
 //! member's knowledge.
 
+use super::application::{Effect, Input};
 use super::member::failure;
-use super::oracle::{Answering, Applied, Observed, SharedOracle, encode, fresh};
+use super::oracle::{Answering, Observed, SharedOracle, encode, fresh};
 use super::subject::{Subject, Surroundings};
 use crate::random::Random;
 use crate::violation::Violation;
@@ -70,10 +71,16 @@ fn mirror(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
+fn command_of(input: &Input) -> &[u8] {
+    let Input::Command(command) = input else { unreachable!("a state on disk has no `migrate`") };
+    command
+}
+
 pub(super) struct DiskMachine<M>(M);
 
 impl<M: DiskStateMachine> Answering for DiskMachine<M> {
-    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8> {
+    fn apply(&mut self, cx: &mut Context, input: &Input) -> Vec<u8> {
+        let command = command_of(input);
         let (index, mut answer) = (cx.index(), Vec::new());
         let applied = self.0.apply(Batch::new(&mut |apply| {
             answer = apply(cx, command)?;
@@ -86,8 +93,8 @@ impl<M: DiskStateMachine> Answering for DiskMachine<M> {
         answer
     }
 
-    fn query(&self, query: &[u8]) -> Vec<u8> {
-        self.0.query(query).unwrap_or_else(|it| panic!("`query` failed: {it}"))
+    fn query(&self, query: &[u8]) -> Option<Vec<u8>> {
+        Some(self.0.query(query).unwrap_or_else(|it| panic!("`query` failed: {it}")))
     }
 
     fn digest(&self) -> Option<u64> {
@@ -168,17 +175,13 @@ impl<M: DiskStateMachine> DiskStateMachine for Member<M> {
         let (mut commands, mut answers) = (Vec::new(), Vec::new());
         let last = batch.run(|cx, command| {
             let (number, position) = self.observed.before_apply(cx, command);
-            commands.push((
-                fresh(cx),
-                number,
-                self.observed.oracle.lock().commands[number].clone(),
-            ));
+            commands.push((fresh(cx), self.observed.oracle.lock().commands[number].clone()));
             Ok(encode(position, 0))
         })?;
         let machine = &mut self.observed.machine.0;
         machine.apply(Batch::new(&mut |apply| {
-            for (cx, number, command) in &mut commands {
-                answers.push(Applied::new(*number, apply(cx, command)?, cx));
+            for (cx, input) in &mut commands {
+                answers.push(Effect::new(input.clone(), apply(cx, command_of(input))?, cx));
             }
             Ok(last)
         }))?;

@@ -2,6 +2,7 @@
 //!
 //! The log carries a command's number in place of its bytes. A *position* is a count of applied commands.
 
+use super::application::{Dialect, Effect, Input};
 use crate::violation::Violation;
 use ringleader_replica::embed::{BYTES_MAX, Context, Halt};
 use std::collections::BTreeMap;
@@ -12,8 +13,9 @@ use std::time::SystemTime;
 /// A common interface to state machines in memory and on disk. Its methods panic if the machine
 /// returns an error.
 pub(super) trait Answering {
-    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8>;
-    fn query(&self, query: &[u8]) -> Vec<u8>;
+    fn apply(&mut self, cx: &mut Context, input: &Input) -> Vec<u8>;
+    /// Returns `None` for a query that this release does not know.
+    fn query(&self, query: &[u8]) -> Option<Vec<u8>>;
     fn digest(&self) -> Option<u64>;
 }
 
@@ -39,49 +41,35 @@ impl<M> Clone for SharedOracle<M> {
     }
 }
 
-/// A command's number, its answer, and a description of its events and timers.
-pub(super) struct Applied(usize, Vec<u8>, String);
-
-impl Applied {
-    pub(super) fn new(number: usize, answer: Vec<u8>, cx: &Context) -> Self {
-        let events = cx.events().iter().map(|it| format!("the event {}", it.escape_ascii()));
-        let timers =
-            cx.timers().iter().map(|(at, it)| format!("the timer {} at {at:?}", it.escape_ascii()));
-        Self(number, answer, events.chain(timers).collect::<Vec<_>>().join(", "))
-    }
-}
-
 /// Returns a context like `cx`, without its events and timers.
 pub(super) fn fresh(cx: &Context) -> Context {
     Context::new(cx.index(), cx.now(), cx.version())
 }
 
-/// Applies the command with this number in a context of its own, and also returns that context.
-fn apply(
-    machine: &mut impl Answering,
-    cx: &Context,
-    number: usize,
-    command: &[u8],
-) -> (Applied, Context) {
+/// Applies an input in a context of its own.
+fn apply(machine: &mut impl Answering, cx: &Context, input: &Input) -> Effect {
     let mut cx = fresh(cx);
-    let answer = machine.apply(&mut cx, command);
-    (Applied::new(number, answer, &cx), cx)
+    let answer = machine.apply(&mut cx, input);
+    Effect::new(input.clone(), answer, &cx)
 }
 
 /// The answers of the reference at one position.
 struct Step {
     /// The command that led to this position.
-    applied: Option<Applied>,
+    applied: Option<Effect>,
     /// The answer to each query.
-    answers: Vec<Vec<u8>>,
+    answers: Vec<Option<Vec<u8>>>,
     digest: Option<u64>,
 }
 
 pub(super) struct Oracle<M> {
-    /// The commands that the clients send, followed by those of the timers that were set so far.
-    pub(super) commands: Vec<Vec<u8>>,
-    /// The number of commands that the clients send.
-    pub(super) sent: usize,
+    /// The commands of the clients and of the timers so far, and the migrations, by their numbers.
+    pub(super) commands: Vec<Input>,
+    /// The number of commands that were drawn before the run. They come first.
+    pub(super) drawn: usize,
+    dialect: Dialect,
+    /// The version of the reference. Digests are compared once the cluster has migrated to it.
+    version: u64,
     /// The time and the command's number of each timer, by the position at which it was set.
     timers: BTreeMap<usize, Vec<(SystemTime, usize)>>,
     pub(super) queries: Vec<Vec<u8>>,
@@ -103,21 +91,20 @@ pub(super) struct Oracle<M> {
     pub(super) violation: Option<Violation>,
 }
 
-fn show(bytes: &[u8]) -> String {
-    format!("\"{:.200}\"", bytes.escape_ascii().to_string())
-}
-
 impl<M: Answering> Oracle<M> {
     pub(super) fn new(
         [reference, twin]: [M; 2],
         (commands, queries): (Vec<Vec<u8>>, Vec<Vec<u8>>),
+        (dialect, version): (Dialect, u64),
     ) -> Self {
         let (positions, steps) = (vec![None; commands.len()], Vec::new());
         let indexes = [(0, 0)].into();
         Self {
-            sent: commands.len(),
+            drawn: commands.len(),
+            dialect,
+            version,
             timers: BTreeMap::new(),
-            commands,
+            commands: commands.into_iter().map(Input::Command).collect(),
             queries,
             reference,
             twin,
@@ -139,71 +126,62 @@ impl<M: Answering> Oracle<M> {
         self.violation.get_or_insert(Violation::new(check, detail));
     }
 
+    /// Gives an input a number.
+    pub(super) fn add(&mut self, input: Input) -> usize {
+        self.commands.push(input);
+        self.positions.push(None);
+        self.commands.len() - 1
+    }
+
+    /// Returns the effect that has brought the reference to this position.
+    pub(super) fn effect(&self, position: usize) -> Option<&Effect> {
+        self.steps.get(position)?.applied.as_ref()
+    }
+
+    fn step_of(&self, machine: &M, applied: Option<Effect>) -> Step {
+        let answers = self.queries.iter().map(|it| machine.query(it)).collect();
+        Step { applied, answers, digest: machine.digest() }
+    }
+
     /// Applies a command, given by its number, to the reference and its twin, and records the
     /// answers. Without a command, records the answers of the initial state.
     fn advance(&mut self, command: Option<(&Context, usize)>) {
-        let number = command.map(|it| it.1);
-        let (applied, cx) =
-            command.map(|(cx, it)| apply(&mut self.reference, cx, it, &self.commands[it])).unzip();
-        for (time, command) in cx.iter().flat_map(Context::timers) {
-            self.timers.entry(self.steps.len()).or_default().push((*time, self.commands.len()));
-            self.commands.push(command.clone());
-            self.positions.push(None);
+        let applied = command.map(|(cx, it)| apply(&mut self.reference, cx, &self.commands[it]));
+        for (time, command) in applied.iter().flat_map(|it| &it.timers) {
+            let number = self.add(Input::Command(command.clone()));
+            self.timers.entry(self.steps.len()).or_default().push((*time, number));
         }
-        let answers: Vec<_> = self.queries.iter().map(|it| self.reference.query(it)).collect();
-        let inputs = self.queries.iter().chain(number.map(|it| &self.commands[it]));
-        let outputs = answers.iter().chain(applied.iter().map(|it| &it.1));
-        if let Some(length) = inputs.chain(outputs).map(Vec::len).find(|&it| it > BYTES_MAX) {
+        let mut step = self.step_of(&self.reference, applied);
+        let version = step.applied.as_ref().map_or(0, |it| it.version);
+        step.digest = step.digest.filter(|_| version == self.version);
+        let lengths = step.applied.iter().map(Effect::longest);
+        let lengths =
+            lengths.chain(self.queries.iter().chain(step.answers.iter().flatten()).map(Vec::len));
+        if let Some(length) = lengths.max().filter(|&it| it > BYTES_MAX) {
             self.fail("FAILURE", format!("{length} bytes exceed the limit of {BYTES_MAX}"));
         }
-        self.steps.push(Step { applied, answers, digest: self.reference.digest() });
-        let answer = command.map(|(cx, it)| apply(&mut self.twin, cx, it, &self.commands[it]).0);
-        let answers = self.queries.iter().map(|it| self.twin.query(it)).collect();
-        self.compare(
-            self.position(),
-            &Step { applied: answer, answers, digest: self.twin.digest() },
-            false,
-        );
+        self.steps.push(step);
+        let applied = command.map(|(cx, it)| apply(&mut self.twin, cx, &self.commands[it]));
+        self.compare(self.position(), &self.step_of(&self.twin, applied), UNRESTORED);
     }
 
     /// Compares a copy's answers at `position` with the answers of the reference.
-    fn compare(&mut self, position: usize, found: &Step, was_restored: bool) {
-        let expected = &self.steps[position];
-        let applied = found.applied.iter().zip(&expected.applied);
-        let applied = applied.map(|(found, it)| ("command", &self.commands[it.0], &found.1, &it.1));
-        let queries = self.queries.iter().zip(&found.answers).zip(&expected.answers);
-        let mut all =
-            applied.chain(queries.map(|((query, found), it)| ("query", query, found, it)));
-        let (check, copy) =
-            if was_restored { ("SNAPSHOT", "a restored copy") } else { ("AGREEMENT", "one copy") };
-        let Some((kind, input, found, expected)) = all.find(|it| it.2 != it.3) else {
-            if let Some((Applied(_, _, found), Applied(_, _, expected))) = found
-                .applied
-                .as_ref()
-                .zip(expected.applied.as_ref())
-                .filter(|(found, it)| found.2 != it.2)
-            {
-                let detail = format!(
-                    "after {position} commands, {copy} has [{found:.400}], and another [{expected:.400}]"
-                );
-                self.fail(check, detail);
-            } else if found
-                .digest
-                .zip(expected.digest)
-                .is_some_and(|(found, expected)| found != expected)
-            {
-                let detail =
-                    format!("after {position} commands, {copy} has another digest than the others");
-                self.fail(check, detail);
-            }
-            return;
-        };
-        let (input, found, expected) = (show(input), show(found), show(expected));
-        let detail = format!(
-            "after {position} commands, {copy} answers the {kind} {input} with {found}, and another \
-             with {expected}"
-        );
-        self.fail(check, detail);
+    fn compare(&mut self, position: usize, found: &Step, (check, copy): Blame) {
+        let (expected, dialect) = (&self.steps[position], &self.dialect);
+        let effects = found.applied.as_ref().zip(expected.applied.as_ref());
+        let mut replies = self.queries.iter().zip(&found.answers).zip(&expected.answers);
+        let digests = found.digest.zip(expected.digest).filter(|it| it.0 != it.1);
+        let difference = effects
+            .and_then(|(found, expected)| dialect.effects_differ(found, expected))
+            .or_else(|| {
+                replies.find_map(|((query, found), it)| {
+                    dialect.replies_differ(query, found.as_ref()?, it.as_ref()?)
+                })
+            })
+            .or_else(|| digests.map(|_| "has another digest than the others".to_owned()));
+        if let Some(what) = difference {
+            self.fail(check, format!("after {position} commands, {copy} {what}"));
+        }
     }
 
     /// Checks a command that a member is about to apply, and that will bring the member to
@@ -227,13 +205,22 @@ impl<M: Answering> Oracle<M> {
     }
 }
 
+/// The check that fails if a copy differs from the reference, and the words for that copy.
+type Blame = (&'static str, &'static str);
+
+const UNRESTORED: Blame = ("AGREEMENT", "one copy");
+const RESTORED: Blame = ("SNAPSHOT", "a restored copy");
+pub(super) const OLD: Blame = ("UPGRADE", "a copy of the old release");
+pub(super) const UPGRADED: Blame =
+    ("UPGRADE", "a copy that has restored the old release's snapshot");
+
 /// A wrapper around a member's copy of the machine. It checks each of the machine's answers against
 /// the oracle, and returns its position to the client in place of the answer.
 pub(super) struct Observed<M> {
     pub(super) machine: M,
     /// The number of commands that this copy has applied. The counter is shared with the world.
     position: Arc<AtomicUsize>,
-    was_restored: bool,
+    pub(super) blame: Blame,
     pub(super) oracle: SharedOracle<M>,
 }
 
@@ -251,12 +238,7 @@ pub(super) fn decode(bytes: &[u8]) -> usize {
 impl<M: Answering> Observed<M> {
     pub(super) fn new(machine: M, oracle: &SharedOracle<M>, position: &Arc<AtomicUsize>) -> Self {
         position.store(0, Relaxed);
-        Self {
-            machine,
-            position: Arc::clone(position),
-            was_restored: false,
-            oracle: oracle.clone(),
-        }
+        Self { machine, position: Arc::clone(position), blame: UNRESTORED, oracle: oracle.clone() }
     }
 
     pub(super) fn position(&self) -> usize {
@@ -267,14 +249,10 @@ impl<M: Answering> Observed<M> {
         self.position.store(position, Relaxed);
     }
 
-    fn check(&self, applied: Option<Applied>) {
+    fn check(&self, applied: Option<Effect>) {
         let mut oracle = self.oracle.lock();
-        let answers = oracle.queries.iter().map(|it| self.machine.query(it)).collect();
-        oracle.compare(
-            self.position(),
-            &Step { applied, answers, digest: self.machine.digest() },
-            self.was_restored,
-        );
+        let step = oracle.step_of(&self.machine, applied);
+        oracle.compare(self.position(), &step, self.blame);
     }
 
     /// Records the initial answers of the reference, on the first call only. This is done here and
@@ -294,27 +272,47 @@ impl<M: Answering> Observed<M> {
         (number, position)
     }
 
-    /// Applies a command, and sets its timers with the numbers of their commands.
+    /// Applies a command, and returns the position after it.
     pub(super) fn observe_apply(
         &mut self,
         cx: &mut Context,
         command: &[u8],
     ) -> Result<Vec<u8>, Halt> {
         let (number, position) = self.before_apply(cx, command);
-        let (applied, _) =
-            apply(&mut self.machine, cx, number, &self.oracle.lock().commands[number]);
-        self.check(Some(applied));
-        for &(time, number) in self.oracle.lock().timers.get(&position).into_iter().flatten() {
-            cx.wake_at(time, encode(number, 0))?;
-        }
-        Ok(encode(position, 0))
+        let input = self.oracle.lock().commands[number].clone();
+        self.observe(cx, &input).map(|()| encode(position, 0))
     }
 
-    /// Checks the numbers and answers of the commands that the machine has just applied as one batch.
-    pub(super) fn observe_batch(&self, applied: Vec<Applied>) {
+    /// Applies a migration, which takes a position like a command.
+    pub(super) fn observe_migration(
+        &mut self,
+        cx: &mut Context,
+        input: &Input,
+    ) -> Result<(), Halt> {
+        self.begin();
+        let (position, mut oracle) = (self.position.fetch_add(1, Relaxed) + 1, self.oracle.lock());
+        if position == oracle.steps.len() {
+            let number = oracle.add(input.clone());
+            oracle.advance(Some((cx, number)));
+        }
+        drop(oracle);
+        self.observe(cx, input)
+    }
+
+    /// Checks the effect of an input, and sets its timers with the numbers of their commands.
+    fn observe(&mut self, cx: &mut Context, input: &Input) -> Result<(), Halt> {
+        let applied = apply(&mut self.machine, cx, input);
+        self.check(Some(applied));
+        let oracle = self.oracle.lock();
+        let mut timers = oracle.timers.get(&self.position()).into_iter().flatten();
+        timers.try_for_each(|&(time, number)| cx.wake_at(time, encode(number, 0)))
+    }
+
+    /// Checks the effects of the commands that the machine has just applied as one batch.
+    pub(super) fn observe_batch(&self, applied: Vec<Effect>) {
         for (position, applied) in (self.position() + 1 - applied.len()..).zip(applied) {
             let step = Step { applied: Some(applied), answers: Vec::new(), digest: None };
-            self.oracle.lock().compare(position, &step, self.was_restored);
+            self.oracle.lock().compare(position, &step, self.blame);
         }
         self.check(None);
     }
@@ -329,7 +327,9 @@ impl<M: Answering> Observed<M> {
     /// disk.
     pub(super) fn observe_restore(&mut self, position: usize) {
         self.set_position(position);
-        self.was_restored = true;
+        if self.blame == UNRESTORED {
+            self.blame = RESTORED;
+        }
         self.observe_query();
     }
 }

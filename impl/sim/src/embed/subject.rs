@@ -1,15 +1,17 @@
 //! The interface between the simulation and the machine under test, and its implementation for
 //! machines in memory.
 
-use super::oracle::{Answering, Observed, SharedOracle, decode, encode};
+use super::application::{Input, Machine, Reader, Release};
+use super::oracle::{Answering, OLD, Observed, SharedOracle, UPGRADED, decode, encode};
 use crate::random::Random;
 use crate::violation::Violation;
 use ringleader_replica::embed::{
-    BoxError, Context, Embedded, EmbeddedState, Halt, Limits, StateMachine, Workers,
+    BoxError, Bridge, Context, Embedded, EmbeddedState, Halt, Limits, StateMachine, Workers,
 };
 use ringleader_replica::host::States;
 use ringleader_storage::disk::Disk;
 use ringleader_storage::store::Store;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -24,6 +26,8 @@ pub(super) struct Surroundings {
     /// The counter in which the state reports its position.
     pub(super) position: Arc<AtomicUsize>,
     pub(super) seed: u64,
+    /// Whether the process runs the old release.
+    pub(super) is_old: bool,
 }
 
 /// The application's machine under test in one run, either in memory or on disk.
@@ -53,18 +57,31 @@ pub(super) trait Subject {
     }
 }
 
-/// A subject that creates a [`StateMachine`] in memory with the given function.
-pub(super) struct InMemory<'a, M>(pub(super) &'a dyn Fn() -> M);
+/// A subject that keeps its state in memory. It has a new release, and perhaps an old one.
+pub(super) struct InMemory<'a>(pub(super) &'a Release<'a>, pub(super) Option<&'a Release<'a>>);
 
-pub(super) struct MemoryMachine<M>(M);
+/// A machine, and its reader if it is of the old release.
+pub(super) struct MemoryMachine(Box<dyn Machine>, Option<Reader>);
 
-impl<M: StateMachine> Answering for MemoryMachine<M> {
-    fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Vec<u8> {
-        self.0.apply(cx, command).unwrap_or_else(|it| panic!("it has halted: {it}"))
+impl MemoryMachine {
+    fn new(release: &Release<'_>) -> Self {
+        Self((release.create)(), release.reader)
+    }
+}
+
+impl Answering for MemoryMachine {
+    fn apply(&mut self, cx: &mut Context, input: &Input) -> Vec<u8> {
+        // The oracle keeps each command as the new release encodes it.
+        let restated = match (input, self.1) {
+            (Input::Command(command), Some(it)) => (it.restate)(command).ok().map(Input::Command),
+            _ => None,
+        };
+        let answer = restated.as_ref().unwrap_or(input).run(&mut *self.0, cx);
+        answer.unwrap_or_else(|it| panic!("it has halted: {it}"))
     }
 
-    fn query(&self, query: &[u8]) -> Vec<u8> {
-        self.0.query(query)
+    fn query(&self, query: &[u8]) -> Option<Vec<u8>> {
+        self.1.is_none_or(|it| (it.knows_query)(query)).then(|| self.0.query(query))
     }
 
     fn digest(&self) -> Option<u64> {
@@ -72,12 +89,12 @@ impl<M: StateMachine> Answering for MemoryMachine<M> {
     }
 }
 
-impl<M: StateMachine> Subject for InMemory<'_, M> {
-    type Machine = MemoryMachine<M>;
-    type State = Embedded<Observed<MemoryMachine<M>>>;
+impl Subject for InMemory<'_> {
+    type Machine = MemoryMachine;
+    type State = Embedded<Observed<MemoryMachine>>;
 
     fn references(&self) -> Result<[Self::Machine; 2], Violation> {
-        Ok([(self.0)(), (self.0)()].map(MemoryMachine))
+        Ok([self.0; 2].map(MemoryMachine::new))
     }
 
     fn states(
@@ -85,14 +102,28 @@ impl<M: StateMachine> Subject for InMemory<'_, M> {
         it: Surroundings,
         oracle: &SharedOracle<Self::Machine>,
     ) -> Result<States<Self::State>, Violation> {
-        let machine = Observed::new(MemoryMachine((self.0)()), oracle, &it.position);
-        Ok(Embedded::states(machine, it.store, (it.limits, Rc::default()), it.workers))
+        let release = self.1.filter(|_| it.is_old).unwrap_or(self.0);
+        let mut machine = Observed::new(MemoryMachine::new(release), oracle, &it.position);
+        if it.is_old {
+            machine.blame = OLD;
+        }
+        // No client has this caller's id.
+        let bridge = Rc::new(Bridge::new(release.version, Arc::default(), 1 << 63, || ()));
+        Ok(Embedded::states(machine, it.store, (it.limits, bridge), it.workers))
     }
 }
 
-impl<M: StateMachine> StateMachine for Observed<MemoryMachine<M>> {
+/// The words with which a member of the old release stops, as it may: at a snapshot of the new
+/// release that it cannot read, or, in the library's own message, once the cluster has migrated.
+pub(super) const OUTDATED: &str = "; upgrade it";
+
+impl StateMachine for Observed<MemoryMachine> {
     fn apply(&mut self, cx: &mut Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
         self.observe_apply(cx, command)
+    }
+
+    fn migrate(&mut self, cx: &mut Context, versions: RangeInclusive<u64>) -> Result<(), Halt> {
+        self.observe_migration(cx, &Input::Migration(versions))
     }
 
     fn query(&self, _: &[u8]) -> Vec<u8> {
@@ -100,11 +131,21 @@ impl<M: StateMachine> StateMachine for Observed<MemoryMachine<M>> {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        [encode(self.position(), 0), self.machine.0.snapshot()].concat()
+        let is_old = self.machine.1.is_some();
+        [encode(self.position(), 0), vec![is_old.into()], self.machine.0.snapshot()].concat()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
-        self.machine.0.restore(&snapshot[size_of::<usize>()..])?;
+        let (&by_old, state) =
+            snapshot[size_of::<usize>()..].split_first().ok_or("it is cut off")?;
+        let (is_old, by_old) = (self.machine.1.is_some(), by_old == 1);
+        self.machine
+            .0
+            .restore(state)
+            .map_err(|it| if is_old && !by_old { OUTDATED.into() } else { it })?;
+        if by_old && !is_old {
+            self.blame = UPGRADED;
+        }
         self.observe_restore(decode(snapshot));
         self.oracle.lock().restores += 1;
         Ok(())

@@ -1,11 +1,14 @@
 //! The event loop and the fault injection. The loop drives each member's host as a real node does.
 
-use super::Coverage;
+use super::application::Dialect;
+use super::check::Description;
 use super::client::{CLIENTS, Clients};
 use super::member::{FOUNDERS, MEMBERS, Member, failure};
 use super::on_disk::INTERRUPTED;
 use super::oracle::{Oracle, SharedOracle};
-use super::subject::Subject;
+use super::scripted::Scripted;
+use super::subject::{InMemory, OUTDATED, Subject};
+use super::{Coverage, Failure};
 use crate::conditions::MS;
 use crate::queue::Queue;
 use crate::random::Random;
@@ -14,11 +17,10 @@ use ringleader_core::group::Change;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_protocols::host::NodeId;
-use ringleader_replica::embed::{self, GROUP, Limits};
+use ringleader_replica::embed::{self, EmbeddedState as _, GROUP, Limits};
 use ringleader_replica::group_commit::write_groups;
 use ringleader_replica::host::HostAction;
 use ringleader_replica::{Event as Request, Outcome, Role, Status, Tuning};
-use ringleader_wire::Command;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -47,6 +49,8 @@ pub(super) enum Event {
     Start(u8),
     /// A client sends its next attempt.
     Attempt(usize),
+    /// A client of a check takes its next step.
+    Step(usize),
     /// A client receives the outcome of an attempt. A timeout is delivered as an unknown outcome.
     Answer(RequestId, Outcome),
     Fault,
@@ -55,6 +59,14 @@ pub(super) enum Event {
 
 pub(super) struct World<'a, U: Subject> {
     pub(super) now: u64,
+    /// How far the clock has jumped ahead of `now`.
+    pub(super) jumped: u64,
+    /// How far a leader's clock may be ahead.
+    skew: u64,
+    /// The versions of the old release and of the new one.
+    versions: [u64; 2],
+    /// Whether a client of a check has not ended yet.
+    has_scripts: bool,
     pub(super) random: Random,
     pub(super) oracle: SharedOracle<U::Machine>,
     pub(super) clients: Clients,
@@ -72,12 +84,41 @@ pub(super) struct World<'a, U: Subject> {
     last_number: u64,
 }
 
+/// Runs clients that send these commands, and compares the copies on these queries.
 pub(super) fn run(
     seed: u64,
     subject: &impl Subject,
-    inputs: (Vec<Vec<u8>>, Vec<Vec<u8>>),
+    inputs: Inputs,
     coverage: &mut Coverage,
 ) -> Result<(), Violation> {
+    new_world(seed, subject, (inputs, None), coverage)?.run(None)
+}
+
+/// Runs the clients of a check. The copies are compared on `queries`, and on those of the clients.
+pub(super) fn run_check<'a>(
+    seed: u64,
+    description: &'a Description<'a>,
+    queries: Vec<Vec<u8>>,
+    (coverage, reached): (&mut Coverage, &'a mut [bool]),
+) -> Result<(), Failure> {
+    let subject = InMemory(&description.new, description.old.as_ref());
+    let mut scripted = Scripted::new(description, reached);
+    let world = new_world(seed, &subject, ((Vec::new(), queries), Some(description)), coverage);
+    world.and_then(|mut it| it.run(Some(&mut scripted))).map_err(|violation| {
+        let diagram = scripted.story.draw(&violation.check);
+        Failure::new(violation, Some(seed), diagram)
+    })
+}
+
+/// The commands and the queries that were drawn before a run.
+pub(super) type Inputs = (Vec<Vec<u8>>, Vec<Vec<u8>>);
+
+fn new_world<'a, U: Subject>(
+    seed: u64,
+    subject: &'a U,
+    (inputs, check): (Inputs, Option<&Description<'_>>),
+    coverage: &'a mut Coverage,
+) -> Result<World<'a, U>, Violation> {
     let mut random = Random::fork(seed, 1);
     // Use tiny limits, so that a short run reaches them. With the largest value, members crash
     // before their first snapshot.
@@ -89,16 +130,26 @@ pub(super) fn run(
         ..Tuning::default()
     };
     let mut limits = Limits::default();
-    limits.sessions = random.pick(&[2, limits.sessions]);
-    limits.answer_bytes = random.pick(&[200, limits.answer_bytes]);
+    // An evicted session would give a client of a check more faults than its bound allows.
+    if check.is_none() {
+        limits.sessions = random.pick(&[2, limits.sessions]);
+        limits.answer_bytes = random.pick(&[200, limits.answer_bytes]);
+    }
     limits.chunk_bytes = (machine_bytes(&inputs.0) / 8).max(200);
-    let mut world = World {
+    let (old, new) =
+        check.map_or_default(|it| (it.old.as_ref().map(|it| it.version), it.new.version));
+    let dialect = check.map_or_else(Dialect::of_bytes, |it| it.dialect);
+    Ok(World {
         now: 0,
-        oracle: SharedOracle::new(Oracle::new(subject.references()?, inputs)),
+        jumped: 0,
+        skew: check.map_or(1000 * MS, |it| it.skew),
+        versions: [old.unwrap_or(new), new],
+        has_scripts: check.is_some(),
+        oracle: SharedOracle::new(Oracle::new(subject.references()?, inputs, (dialect, new))),
         clients: Clients::new(),
         coverage,
         queue: Queue::default(),
-        members: (0..MEMBERS).map(|_| Member::new()).collect(),
+        members: (0..MEMBERS).map(|id| Member::new(old.is_some() && id < FOUNDERS)).collect(),
         subject,
         settings: (tuning, limits),
         loss: random.pick(&[2000, 30_000]),
@@ -106,14 +157,7 @@ pub(super) fn run(
         changes: BTreeSet::new(),
         last_number: 0,
         random,
-    };
-    world.run()
-}
-
-/// Stamps a write as a leader would whose clock is up to a second ahead.
-pub(super) fn stamped(request: &Command, now: u64, random: &mut Random) -> Command {
-    const START: u64 = 1_800_000_000_000 * MS;
-    embed::Request::stamped(request, START + now + random.below(1000 * MS))
+    })
 }
 
 /// Estimates the size of the final state. The chunk size is derived from it, so that a snapshot has
@@ -123,37 +167,101 @@ fn machine_bytes(commands: &[Vec<u8>]) -> usize {
 }
 
 impl<U: Subject> World<'_, U> {
-    fn run(&mut self) -> Result<(), Violation> {
+    fn run(&mut self, mut scripted: Option<&mut Scripted<'_>>) -> Result<(), Violation> {
         (0..FOUNDERS).for_each(|id| self.after((0, 0), Event::Start(id)));
         (0..CLIENTS).for_each(|client| self.after((0, 500 * MS), Event::Attempt(client)));
+        for client in 0..scripted.as_ref().map_or(0, |it| it.clients()) {
+            self.after((0, 5000 * MS), Event::Step(client));
+        }
         self.after((500 * MS, 1000 * MS), Event::Fault);
         while let Some((at, event)) = self.queue.pop().filter(|&(at, _)| at < DURATION_MAX) {
             self.now = at;
-            if matches!(event, Event::Fault) && self.clients.are_done() && self.has_settled() {
+            if matches!(event, Event::Fault)
+                && self.are_clients_done()
+                && self.has_settled()
+                && scripted.as_mut().map_or(Ok(true), |it| self.finish(it))?
+            {
                 return self.clients.check_outcomes(&self.oracle.lock());
             }
-            let handled = self.handle(event);
-            self.oracle.lock().violation.take().map_or(handled, Err)?;
+            let handled = self.handle(event, scripted.as_deref_mut());
+            let followed = scripted.as_mut().map_or(Ok(()), |it| self.follow(it));
+            self.oracle.lock().violation.take().map_or(handled.and(followed), Err)?;
         }
-        Err(Violation::new("LIVENESS", "the cluster did not catch up after its faults".to_owned()))
+        let what =
+            if self.has_scripts { "a client did not end" } else { "the cluster did not catch up" };
+        Err(Violation::new("LIVENESS", format!("{what} after the faults")))
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), Violation> {
+    fn handle(
+        &mut self,
+        event: Event,
+        scripted: Option<&mut Scripted<'_>>,
+    ) -> Result<(), Violation> {
+        self.has_scripts = scripted.as_ref().is_some_and(|it| !it.are_done());
         match event {
-            Event::Member(id, incarnation, input) => match self.turn(id, incarnation, input) {
-                Err(error) if error.detail.contains(INTERRUPTED) => {
-                    self.coverage.interrupted_restores += 1;
-                    return self.crash(id);
-                }
-                result => return result,
-            },
-            Event::Start(id) => return self.start(id),
-            Event::Answer(id, outcome) => return self.on_answer(id, outcome),
+            Event::Member(id, incarnation, input) => {
+                let turn = self.turn(id, incarnation, input);
+                return turn.or_else(|error| self.survive(id, error));
+            }
+            Event::Start(id) => return self.start(id).or_else(|error| self.survive(id, error)),
+            Event::Answer(id, outcome) => {
+                return match scripted.and_then(|it| Some((it.waiting_for(id)?, it))) {
+                    Some((client, it)) => self.on_outcome(it, client, outcome),
+                    None => self.on_answer(id, outcome),
+                };
+            }
             Event::Attempt(client) => self.attempt(client),
-            Event::Fault => return self.inject(),
+            Event::Step(client) => return self.step(scripted.expect("it has steps"), client),
+            Event::Fault => {
+                scripted.filter(|_| self.has_scripts).map_or(Ok(()), |it| self.pass_time(it))?;
+                return self.inject();
+            }
             Event::HealNetwork => self.members.iter_mut().for_each(|it| it.side = false),
         }
         Ok(())
+    }
+
+    /// Restarts a member that has stopped for an expected reason, and returns any other error.
+    fn survive(&mut self, id: u8, error: Violation) -> Result<(), Violation> {
+        if error.detail.contains(INTERRUPTED) {
+            self.coverage.interrupted_restores += 1;
+            self.crash(id)
+        } else if error.detail.contains(OUTDATED) && self.members[usize::from(id)].is_old {
+            self.upgrade(id)
+        } else {
+            Err(error)
+        }
+    }
+
+    fn upgrade(&mut self, id: u8) -> Result<(), Violation> {
+        self.members[usize::from(id)].is_old = false;
+        self.coverage.upgrades += 1;
+        self.crash(id)
+    }
+
+    pub(super) fn has_old_member(&self) -> bool {
+        self.members.iter().any(|it| it.is_old)
+    }
+
+    pub(super) fn position_of_any_member(&mut self) -> usize {
+        let running = self.running();
+        let id = if running.is_empty() { 0 } else { self.random.pick(&running) };
+        self.members[usize::from(id)].position.load(Relaxed)
+    }
+
+    /// Returns the time with which a leader stamps a write.
+    pub(super) fn stamp(&mut self) -> u64 {
+        self.clock().saturating_add(self.random.between(0, self.skew))
+    }
+
+    /// Returns the time of the leader's first timer.
+    pub(super) fn next_timer(&self) -> Option<u64> {
+        let replica = self.members[usize::from(self.leader()?.0)].replica()?;
+        replica.state().bookkeeping().timeline().timers().next()
+    }
+
+    fn are_clients_done(&self) -> bool {
+        self.clients.are_done() && !self.has_scripts
     }
 
     /// Schedules an event after a random delay within these bounds.
@@ -171,8 +279,8 @@ impl<U: Subject> World<'_, U> {
         self.last_number
     }
 
-    fn is_calm(&self) -> bool {
-        self.now > FAULTS_END || self.clients.are_done()
+    pub(super) fn is_calm(&self) -> bool {
+        self.now > FAULTS_END || self.are_clients_done()
     }
 
     /// Decides at random whether a fault hits a message. `weight` multiplies the probability.
@@ -192,15 +300,17 @@ impl<U: Subject> World<'_, U> {
         all.filter(|(_, it)| it.role == Role::Leader).max_by_key(|(_, it)| it.term)
     }
 
-    /// Returns whether every voter has applied every command.
+    /// Returns whether every voter has applied every command, and the last migration.
     fn has_settled(&self) -> bool {
         let position = self.oracle.lock().position();
+        let version = self.oracle.lock().effect(position).map_or(0, |it| it.version);
         let is_current = |id: ReplicaId| {
             let member = &self.members[usize::from(id.0)];
             member.process.is_some() && member.position.load(Relaxed) == position
         };
-        self.leader()
-            .is_some_and(|(_, it)| it.applied == it.last && it.voters.iter().all(is_current))
+        self.leader().is_some_and(|(_, it)| {
+            version == self.versions[1] && it.applied == it.last && it.voters.iter().all(is_current)
+        })
     }
 
     fn start(&mut self, id: u8) -> Result<(), Violation> {
@@ -221,11 +331,16 @@ impl<U: Subject> World<'_, U> {
     fn inject(&mut self) -> Result<(), Violation> {
         self.after((100 * MS, 900 * MS), Event::Fault);
         let (running, leader) = (self.running(), self.leader());
+        if let Some((leader, status)) = leader {
+            self.write_what_is_due(leader, status.voters);
+        }
+        if let Some(id) = (0..FOUNDERS).find(|&id| self.members[usize::from(id)].is_old)
+            && (self.is_calm() || self.random.chance(300_000))
+        {
+            return self.upgrade(id);
+        }
         if self.is_calm() || running.is_empty() {
             return Ok(());
-        }
-        if let Some((leader, _)) = leader {
-            self.fire_timers(leader);
         }
         let any = self.random.pick(&running);
         let victim = leader.filter(|_| self.random.chance(400_000)).map_or(any, |(id, _)| id);
@@ -242,15 +357,22 @@ impl<U: Subject> World<'_, U> {
         Ok(())
     }
 
-    /// Asks a leader to fire the timers that are due, if the machine has set any.
-    fn fire_timers(&mut self, leader: u8) {
-        let count = {
-            let oracle = self.oracle.lock();
-            oracle.positions[oracle.sent..].iter().filter(|it| it.is_none()).count() as u64
-        };
-        if count > 0 {
-            let command =
-                stamped(&embed::Request::Fire(count).encode(), self.now, &mut self.random);
+    /// Asks a leader to announce the members' versions, to migrate, and to fire the timers that are due.
+    fn write_what_is_due(&mut self, leader: u8, voters: ReplicaSet) {
+        let stamp = self.stamp();
+        let state =
+            self.members[usize::from(leader)].replica().expect("it leads").state().bookkeeping();
+        let own =
+            |id: ReplicaId| self.versions[usize::from(!self.members[usize::from(id.0)].is_old)];
+        let silent = voters.iter().filter(|&id| state.version_of(id.into()) != own(id));
+        let mut requests: Vec<_> =
+            silent.map(|id| embed::Request::Announce(id.into(), own(id))).collect();
+        let reached = voters.iter().map(own).min().filter(|&it| it > state.timeline().version());
+        let due = state.timeline().timers().take_while(|&it| it <= stamp).count() as u64;
+        requests.extend(reached.map(embed::Request::Migrate));
+        requests.extend((due > 0).then_some(embed::Request::Fire(due)));
+        for request in requests {
+            let command = embed::Request::stamped(&request.encode(), stamp);
             let request = Request::Write { id: RequestId(self.next_number()), command };
             self.input((0, 0), leader, Input::Request(request));
         }

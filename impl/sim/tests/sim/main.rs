@@ -6,4 +6,5 @@ mod command;
 mod embed;
 mod machine;
 mod server;
+mod service;
 mod tickets;
