@@ -3,11 +3,15 @@
 //! Both clusters run the same state machine in this process, communicate over loopback TCP, and
 //! sync the same write-ahead log before they acknowledge a write. The arguments are the minimum
 //! duration of one run in seconds, the number of rounds, and optionally the names of the workloads
-//! and the numbers of clients. The name `overload` runs the overload measurement instead.
+//! and the numbers of clients. The names `overload`, `hosts` and `large` each run another
+//! measurement instead.
 
+mod hosts;
+mod large;
 mod overload;
 mod peer;
 mod state;
+mod typed;
 
 use ringleader_node::embed::{BoxError, Config, Member, Report};
 use rustix::time::{ClockId, clock_gettime};
@@ -33,14 +37,18 @@ enum Workload {
     Disk,
     Reads,
     Follower,
+    Typed,
+    Groups,
 }
 
 /// Each workload with its name on the command line, and the title of its table.
-const WORKLOADS: [(Workload, &str, &str); 4] = [
+const WORKLOADS: [(Workload, &str, &str); 6] = [
     (Workload::Writes, "writes", "Writes at the leader"),
     (Workload::Disk, "disk", "Writes to a state on disk"),
     (Workload::Reads, "reads", "Linearizable reads at the leader"),
     (Workload::Follower, "follower", "Writes through a follower"),
+    (Workload::Typed, "typed", "Writes of typed commands"),
+    (Workload::Groups, "groups", "Writes spread over 100 groups"),
 ];
 
 /// The settings of one run.
@@ -73,10 +81,14 @@ trait Cluster: Sized + 'static {
     async fn write(&self, command: Vec<u8>) -> Result<(), BoxError>;
 
     /// Submits a command to a follower, which forwards it to the leader.
-    async fn forward(&self, command: Vec<u8>) -> Result<(), BoxError>;
+    async fn forward(&self, _command: Vec<u8>) -> Result<(), BoxError> {
+        Err("this cluster is only for writes at the leader".into())
+    }
 
     /// Performs a linearizable read at the leader.
-    async fn read(&self, key: Vec<u8>) -> Result<Vec<u8>, BoxError>;
+    async fn read(&self, _key: Vec<u8>) -> Result<Vec<u8>, BoxError> {
+        Err("this cluster is only for writes at the leader".into())
+    }
 
     fn term(&self) -> u64;
 
@@ -184,12 +196,12 @@ async fn measure<C: Cluster>(run: Run, duration: Duration) -> Result<Figures, Bo
                 let sent = Instant::now();
                 key = (key + 7919) % KEYS;
                 let result = match run.workload {
-                    Workload::Writes | Workload::Disk => cluster.write(command(key)).await,
                     Workload::Follower => cluster.forward(command(key)).await,
                     Workload::Reads => {
                         let value = cluster.read(key.to_be_bytes().to_vec()).await;
                         value.map(|it| assert_eq!(it.len(), VALUE_BYTES))
                     }
+                    _ => cluster.write(command(key)).await,
                 };
                 result.inspect_err(|_| is_over.set(true))?;
                 latencies.extend((sent >= start).then(|| sent.elapsed()));
@@ -201,7 +213,8 @@ async fn measure<C: Cluster>(run: Run, duration: Duration) -> Result<Figures, Bo
     let (cpu_before, snapshots_before) = (cpu_time(), SNAPSHOTS.load(Relaxed));
     let snapshots = || SNAPSHOTS.load(Relaxed) - snapshots_before;
     sleep(duration).await;
-    while run.workload != Workload::Reads && snapshots() < 3 && !is_over.get() {
+    let awaits_snapshots = !matches!(run.workload, Workload::Reads | Workload::Groups);
+    while awaits_snapshots && snapshots() < 3 && !is_over.get() {
         sleep(Duration::from_millis(100)).await;
     }
     is_over.set(true);
@@ -241,6 +254,9 @@ fn print_row(clients: u64, name: &str, rounds: &[Figures]) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
+    if let Ok(arguments) = std::env::var(hosts::CHILD) {
+        return hosts::be_host(&arguments);
+    }
     let argument = |at, default| {
         std::env::args()
             .nth(at)
@@ -249,15 +265,17 @@ async fn main() -> Result<(), BoxError> {
     let (duration, rounds) = (Duration::from_secs(argument(1, 5)?), argument(2, 3)?);
     let (counts, names): (Vec<_>, Vec<_>) =
         std::env::args().skip(3).partition(|it| it.parse::<std::num::NonZeroU64>().is_ok());
-    if names == ["overload"] {
-        return overload::measure_all(duration).await;
+    let counts: Vec<u64> = counts.iter().flat_map(|it| it.parse()).collect();
+    match &names[..] {
+        [name] if name == "overload" => return overload::measure_all(duration).await,
+        [name] if name == "hosts" => return hosts::measure_all(duration, &counts),
+        [name] if name == "large" => return large::measure_all().await,
+        _ => {}
     }
     if let Some(name) = names.iter().find(|&name| WORKLOADS.iter().all(|it| it.1 != name)) {
-        return Err(
-            format!("`{name}` is none of writes, disk, reads, follower and overload").into()
-        );
+        let known = WORKLOADS.map(|it| it.1).join(", ");
+        return Err(format!("`{name}` is none of {known}, overload, hosts and large").into());
     }
-    let counts: Vec<u64> = counts.iter().flat_map(|it| it.parse()).collect();
     for (workload, name, title) in WORKLOADS {
         if !names.is_empty() && !names.iter().any(|it| it == name) {
             continue;
@@ -274,11 +292,20 @@ async fn main() -> Result<(), BoxError> {
             let (mut ours, mut theirs, local) = (Vec::new(), Vec::new(), LocalSet::new());
             let run = Run { workload, clients };
             for _ in 0..rounds {
-                ours.push(local.run_until(measure::<Ringleader>(run, duration)).await?);
-                theirs.push(local.run_until(measure::<peer::Openraft>(run, duration)).await?);
+                ours.push(if matches!(workload, Workload::Typed | Workload::Groups) {
+                    local.run_until(measure::<typed::Typed>(run, duration)).await?
+                } else {
+                    local.run_until(measure::<Ringleader>(run, duration)).await?
+                });
+                // openraft cannot share a log among groups.
+                if workload != Workload::Groups {
+                    theirs.push(local.run_until(measure::<peer::Openraft>(run, duration)).await?);
+                }
             }
             print_row(clients, Ringleader::NAME, &ours);
-            print_row(clients, peer::Openraft::NAME, &theirs);
+            if !theirs.is_empty() {
+                print_row(clients, peer::Openraft::NAME, &theirs);
+            }
         }
     }
     Ok(())

@@ -20,9 +20,9 @@ use tokio::sync::futures::Notified;
 /// A callback for when a local replica starts, is removed, or changes its role or leader.
 pub(crate) type Observer = Rc<dyn Fn(GroupId)>;
 
-/// A check of each request before it reaches a local replica. It gets the sender and whether the
-/// request is a write, and returns the request to pass on, or `None` to refuse it.
-pub(crate) type Gate = Rc<dyn Fn(NodeId, bool, Command) -> Option<Command>>;
+/// A check of each request before it reaches a local replica. It gets the group, the sender and
+/// whether the request is a write, and returns the request to pass on, or `None` to refuse it.
+pub(crate) type Gate = Rc<dyn Fn(GroupId, NodeId, bool, Command) -> Option<Command>>;
 
 /// The host, together with the state and notifications that the driver shares with other tasks.
 pub(crate) struct Local<S: ReplicatedState> {
@@ -168,9 +168,15 @@ impl<S: ReplicatedState> Local<S> {
     }
 
     /// Passes a request through the gate, if there is one.
-    pub(crate) fn pass(&self, from: NodeId, is_write: bool, request: Command) -> Option<Command> {
+    pub(crate) fn pass(
+        &self,
+        group: GroupId,
+        from: NodeId,
+        is_write: bool,
+        request: Command,
+    ) -> Option<Command> {
         match &*self.gate.borrow() {
-            Some(gate) => gate(from, is_write, request),
+            Some(gate) => gate(group, from, is_write, request),
             None => Some(request),
         }
     }

@@ -18,8 +18,8 @@ use ringleader_core::group::Change;
 use ringleader_core::ids::ReplicaId;
 use ringleader_protocols::history::Runs;
 use ringleader_protocols::host::{GroupId, NodeId, PeerList};
-use ringleader_replica::host::{AssignRefusal, Host};
-use ringleader_replica::{ReplicatedState, Role, Status};
+use ringleader_replica::host::{AssignRefusal, Host, Now};
+use ringleader_replica::{Fork, ReplicatedState, Role, StateError, Status};
 use ringleader_storage::store::Store;
 use ringleader_storage::wal::{Traffic, TrafficCounters};
 use ringleader_wire::Command;
@@ -200,6 +200,14 @@ impl<S: ReplicatedState + 'static> Node<S> {
             Ok(result) => result,
             Err(_) => std::future::pending().await,
         }
+    }
+
+    /// Starts this node's replica of a new group once its first state is durable.
+    pub(crate) fn found(&self, fork: &Fork, leads: bool) -> Result<(), StateError> {
+        // The time is used only to stop an earlier replica, and a new group has none.
+        let founded = self.0.local.change_host(|host| host.on_fork(Now::default(), fork, leads));
+        self.wake_store();
+        founded.unwrap_or(Ok(()))
     }
 
     /// Changes the membership of a group that this node leads, as [`Handle::change`] does.

@@ -121,7 +121,8 @@ impl<S: ReplicatedState> Driver<S> {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
                     return Ok(());
                 }
-                let Some(command) = self.local.pass(self.network.id(), asked.is_write(), command)
+                let Some(command) =
+                    self.local.pass(group, self.network.id(), asked.is_write(), command)
                 else {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::LeaderBusy));
                     return Ok(());

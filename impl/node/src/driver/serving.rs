@@ -59,7 +59,8 @@ impl<S: ReplicatedState> Driver<S> {
                     Access::ReadEventual if is_readable => Asked::ReadEventual,
                     Access::Read | Access::ReadEventual | _ => Asked::Read,
                 };
-                let Some(command) = self.local.pass(peer.from, asked.is_write(), command) else {
+                let Some(command) = self.local.pass(group, peer.from, asked.is_write(), command)
+                else {
                     self.respond(peer, Response::Refused);
                     return Ok(());
                 };

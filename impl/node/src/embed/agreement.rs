@@ -14,11 +14,12 @@ use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{GROUP, Lineage, Origin, Request};
+use ringleader_replica::embed::{Lineage, Origin, Request};
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
 use ringleader_wire::codec;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -107,7 +108,7 @@ impl<S: State> Service<S> {
 
     /// Returns whether the cluster has its final id.
     pub(super) fn is_founded(&self) -> bool {
-        self.agreement.lineage.get().is_final(self.cluster_id())
+        self.is_hosted() || self.agreement.lineage.get().is_final(self.cluster_id())
     }
 
     /// Returns whether this member belongs to a new cluster that has no final id yet.
@@ -146,6 +147,7 @@ impl<S: State> Service<S> {
                 peer = from.0,
                 "the digest of a peer's state differs from this member's"
             );
+            self.note_change();
         }
     }
 
@@ -165,7 +167,7 @@ impl<S: State> Service<S> {
             awaits_comparison: self.gives_digests() && digests.is_empty(),
             digests,
         };
-        let peers = self.node.peers();
+        let peers = self.others();
         self.agreement.notes.borrow_mut().retain(|node, _| peers.contains(node));
         let current = (note, peers.into_iter().filter(|&it| self.node.answers(it)).collect());
         if is_due || *self.agreement.last_sent.borrow() != current {
@@ -173,10 +175,10 @@ impl<S: State> Service<S> {
             for &peer in &current.1 {
                 // Send the final id before the note, so that a note that mentions an earlier
                 // release cannot mislead its receiver after the upgrade.
-                if self.is_founded() {
-                    self.node.send(peer, FINAL_ID_SERVICE, self.cluster_id().to_vec().into());
+                if self.is_founded() && !self.is_hosted() {
+                    self.send(peer, FINAL_ID_SERVICE, self.cluster_id().to_vec().into());
                 }
-                self.node.send(peer, NOTE_SERVICE, Bytes::from(message.clone()));
+                self.send(peer, NOTE_SERVICE, Bytes::from(message.clone()));
             }
             self.agreement.last_sent.replace(current);
         }
@@ -184,6 +186,9 @@ impl<S: State> Service<S> {
 
     /// Adopts the final id from the log, and persists the cluster's id and origin in the store.
     pub(super) fn follow_identity(&self) -> Result<(), Error> {
+        if self.is_hosted() {
+            return Ok(());
+        }
         let store = self.node.store().expect("a member has a store");
         let keep = |key, value: &[u8]| {
             if store.record(key).as_deref() != Some(value) {
@@ -250,7 +255,7 @@ impl<S: State> Service<S> {
 
     /// Writes the log entries for the final id, the application's version and digest comparisons
     /// whenever they are due. A failed write is retried in the next round.
-    pub(super) async fn keep_agreement(&self) {
+    pub(super) async fn keep_agreement(&self) -> Infallible {
         let (mut reports, mut leads_since) = (self.reports.subscribe(), None);
         while !self.is_founded() {
             let leads = reports.borrow_and_update().is_leader();
@@ -262,9 +267,9 @@ impl<S: State> Service<S> {
             }
             if may_found && self.pay_leap().await {
                 let id = self.agreement.lineage.get().draw(self.agreement.random);
-                self.node.write_here(GROUP, Request::Found(id).encode()).await;
+                self.node.write_here(self.group, Request::Found(id).encode()).await;
                 drop(self.follow_identity());
-                self.changed.notify_one();
+                self.note_change();
             }
             drop(tokio::time::timeout(FOUNDING_INTERVAL, reports.changed()).await);
         }
@@ -273,10 +278,11 @@ impl<S: State> Service<S> {
         let mut last_compared = (Instant::now(), None);
         loop {
             self.announce_version().await;
-            if self.reports.borrow().is_leader() {
-                self.begin_comparison(&mut last_compared).await;
+            let leads = self.reports.borrow().is_leader();
+            match if leads { self.begin_comparison(&mut last_compared).await } else { None } {
+                Some(due_in) => sleep(due_in.min(self.eased(INTERVAL))).await,
+                None => self.pause(self.eased(INTERVAL)).await,
             }
-            sleep(INTERVAL).await;
         }
     }
 
@@ -299,9 +305,9 @@ impl<S: State> Service<S> {
         let known = self.with_replica(|it| it.state().bookkeeping().version_of(own));
         if known != Some(version)
             && self.has_own_copy()
-            && self.node.leader(GROUP).is_some()
+            && self.node.leader(self.group).is_some()
             && let Outcome::Done(_) =
-                self.node.write(GROUP, &[], Request::Announce(own, version).encode()).await
+                self.node.write(self.group, &[], Request::Announce(own, version).encode()).await
         {
             // Wait until the local replica has applied the announcement. A lagging replica would
             // otherwise repeat it needlessly.
@@ -312,25 +318,25 @@ impl<S: State> Service<S> {
 
     /// Makes every member compute a digest, if commands have been applied since the last comparison
     /// or a member has no digest yet. `last` holds the time and the log index of the last
-    /// comparison.
-    async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) {
+    /// comparison. If a comparison must wait for its interval, returns how long.
+    async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) -> Option<Duration> {
         let interval =
             self.agreement.compare_interval.max(DIGEST_SPACING * self.bridge.digest_cost());
-        if !self.gives_digests() || last.0.elapsed() < interval {
-            return;
-        }
-        let applied = || self.with_replica(|it| it.state().applied());
+        let applied = self.with_replica(|it| it.state().applied()).filter(|_| self.gives_digests());
         let is_awaited = {
             let (notes, members) = (self.agreement.notes.borrow(), self.applied_members());
             notes.iter().any(|(&node, (note, at))| {
                 note.awaits_comparison && at.elapsed() < NOTE_LIFE && members.member(node).is_some()
             })
         };
-        if let Some(before) = applied().filter(|&it| is_awaited || Some(it) != last.1) {
-            self.node.write_here(GROUP, Request::Compare.encode()).await;
-            // Do not read the applied index again: commands that were applied in the meantime need
-            // another comparison.
-            *last = (Instant::now(), Some(before.next()));
+        let before = applied.filter(|&it| is_awaited || Some(it) != last.1)?;
+        if let Some(due_in) = interval.checked_sub(last.0.elapsed()) {
+            return Some(due_in);
         }
+        self.node.write_here(self.group, Request::Compare.encode()).await;
+        // Do not read the applied index again: commands that were applied in the meantime need
+        // another comparison.
+        *last = (Instant::now(), Some(before.next()));
+        None
     }
 }

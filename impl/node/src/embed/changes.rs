@@ -15,6 +15,7 @@ use super::error::Error;
 use super::report::{Peer, PendingChange, Role};
 use super::service::{RETRY_DELAY, Service, State, refused, removed, result_of};
 use super::upkeep::FENCE_SERVICE;
+use crate::limits::CALL_TIMEOUT;
 use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
 use bytes::Bytes;
 use ringleader_core::group::Change;
@@ -23,7 +24,7 @@ use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::{Edit, Standing};
 use ringleader_protocols::recovery::{Verdict, force};
 use ringleader_replica::embed::{
-    Amendment, GROUP, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, Response, TableEdit,
+    Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, Request, Response, TableEdit,
 };
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -41,6 +42,9 @@ const DONE: &[u8] = &[1];
 
 /// How long a member must be silent at its recorded address before that address may be corrected.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
+
+/// What a hosted group stores as the address of each added member. The root keeps the real ones.
+const HOST_ADDRESS: &str = "host";
 
 const CANCELLED: &str = "the change was cancelled";
 
@@ -106,7 +110,7 @@ impl<S: State> Service<S> {
 
     /// Fetches the members with a linearizable read.
     async fn read_members(&self) -> Result<Members, Setback> {
-        let outcome = match self.node.read(GROUP, &[], Request::Table.encode()).await {
+        let outcome = match self.node.read(self.group, &[], Request::Table.encode()).await {
             Outcome::Unknown => Outcome::Refused(RefusedBecause::TimedOut),
             outcome @ (Outcome::Done(_) | Outcome::Refused(_)) => outcome,
         };
@@ -122,8 +126,8 @@ impl<S: State> Service<S> {
     }
 
     async fn write(&self, request: Request<'_>) -> Result<(), Setback> {
-        let written = answer_of(self.node.write(GROUP, &[], request.encode()).await);
-        self.changed.notify_one();
+        let written = answer_of(self.node.write(self.group, &[], request.encode()).await);
+        self.note_change();
         written.map(drop)
     }
 
@@ -145,11 +149,22 @@ impl<S: State> Service<S> {
         address: Option<&str>,
         votes: bool,
     ) -> Result<(), Error> {
-        address.map_or(Ok(()), |it| check_new_member(id, it)).map_err(Error::Refused)?;
         let (node, is_recorded) = (NodeId(id), Cell::new(false));
+        let address = if let Some(root) = self.root.upgrade() {
+            if !root.is_insider(node) && !root.membership().await?.contains_key(&id) {
+                return Err(Error::Refused(format!("no host has the id {id}")));
+            }
+            address.map(|_| HOST_ADDRESS)
+        } else {
+            address.map_or(Ok(()), |it| check_new_member(id, it)).map_err(Error::Refused)?;
+            address
+        };
         self.repeat(async || {
             let mut members = self.read_members().await?;
             if !is_recorded.get() {
+                if self.is_hosted() && address.is_some() && members.has_left(node) {
+                    self.edit(Edit::Forget(node), "").await?;
+                }
                 if let Some(address) = address
                     && self.has_wrong_address(&members, node, address).await
                 {
@@ -243,10 +258,11 @@ impl<S: State> Service<S> {
         };
         // A member whose id is 64 or higher may have announced a different address from the one
         // that it was added with.
-        let is_there = address.is_none_or(|it| {
-            members.added().get(&node).is_some_and(|known| known == it)
-                || self.node.address(node).as_deref() == Some(it)
-        });
+        let is_there = self.is_hosted()
+            || address.is_none_or(|it| {
+                members.added().get(&node).is_some_and(|known| known == it)
+                    || self.node.address(node).as_deref() == Some(it)
+            });
         match table.member(node) {
             Some((_, Standing::Voter)) if votes && is_there => Ok(()),
             None if address.is_some()
@@ -339,7 +355,7 @@ impl<S: State> Service<S> {
     pub(super) async fn call(&self, to: NodeId, operation: u8, NodeId(id): NodeId) -> bool {
         let length = if id < NodeId::FIRST_JOINED.0 { 1 } else { size_of::<u64>() };
         let request = Bytes::from([&[operation][..], &id.to_le_bytes()[..length]].concat());
-        self.node.call(to, CHANGE_SERVICE, request).await.is_ok_and(|it| it == DONE)
+        self.ask(to, (CHANGE_SERVICE, request), CALL_TIMEOUT).await.is_ok_and(|it| it == DONE)
     }
 
     /// Asks the leader to carry out an operation. If no leader is known, as on a member that is
@@ -347,7 +363,7 @@ impl<S: State> Service<S> {
     async fn call_leader(&self, operation: u8, member: NodeId) -> Result<(), Setback> {
         let connected =
             || self.node.peers().into_iter().filter(|&it| self.node.answers(it)).collect();
-        for node in self.node.leader(GROUP).map_or_else(connected, |it| vec![it]) {
+        for node in self.node.leader(self.group).map_or_else(connected, |it| vec![it]) {
             if self.call(node, operation, member).await {
                 return Ok(());
             }
@@ -366,10 +382,10 @@ impl<S: State> Service<S> {
         // acknowledged before this call.
         let is_done = if let Some(node) = node.map(NodeId)
             && (self.is_insider(from) || (operation, node) == (REMOVE, from))
-            && self.node.leader(GROUP) == Some(self.node.id())
+            && self.node.leader(self.group) == Some(self.node.id())
             && (operation == TRANSFER
                 || matches!(
-                    self.node.read(GROUP, &[], Request::Applied.encode()).await,
+                    self.node.read(self.group, &[], Request::Applied.encode()).await,
                     Outcome::Done(_)
                 )) {
             self.change_here(operation, node).await
@@ -419,12 +435,12 @@ impl<S: State> Service<S> {
             (TRANSFER, Some((member, _)))
                 if self.node.is_reachable(node) && (!S::IS_ON_DISK || self.has_state(node)) =>
             {
-                self.node.transfer(GROUP, member.slot).await;
+                self.node.transfer(self.group, member.slot).await;
                 return false;
             }
             _ => return false,
         };
-        self.node.change(GROUP, change).await == ChangeOutcome::Done
+        self.node.change(self.group, change).await == ChangeOutcome::Done
     }
 
     /// Refuses a recovery if this member was removed, or if another member is still running and
@@ -435,13 +451,13 @@ impl<S: State> Service<S> {
         // A leaving member that has already forced its own configuration, and so is the leader,
         // cannot go back and must be allowed to finish.
         if self.report().role == Role::Removed
-            || (is_leaving && self.node.leader(GROUP) != Some(self.node.id()))
+            || (is_leaving && self.node.leader(self.group) != Some(self.node.id()))
         {
             return Err(Error::Refused(
                 "this member was removed, so its state is outdated".to_owned(),
             ));
         }
-        for other in self.node.peers().into_iter().filter(|&it| !members.has_left(it)) {
+        for other in self.others().into_iter().filter(|&it| !members.has_left(it)) {
             // A member that considers this one removed refuses its connections, so check separately
             // whether that member is running.
             if self.node.is_reachable(other)
@@ -467,7 +483,7 @@ impl<S: State> Service<S> {
             // connect to any members that are running.
             drop(self.read_members().await);
             self.require_solitude().await?;
-            let survivor = self.node.with_host(|host| host.survivor(GROUP)).flatten();
+            let survivor = self.node.with_host(|host| host.survivor(self.group)).flatten();
             let Verdict::Force(forced) = force(survivor.as_slice()) else {
                 return refuse("this member has no state");
             };
@@ -489,7 +505,7 @@ impl<S: State> Service<S> {
             );
             tracing::warn!("recovering: this member gives up all others, and what only they hold");
             self.owe_leap();
-            self.node.force(GROUP, forced).await;
+            self.node.force(self.group, forced).await;
         }
         let recorded = self
             .until("this member has not elected itself", |it| it.group().is_leader().then_some(()));

@@ -21,7 +21,7 @@ use crate::limits::REQUEST_TIMEOUT;
 use crate::outcome::Outcome;
 use ringleader_core::ids::Term;
 use ringleader_protocols::host::NodeId;
-use ringleader_replica::embed::{BYTES_MAX, Call, Caller, GROUP, Response};
+use ringleader_replica::embed::{BYTES_MAX, Call, Caller, Response};
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -143,7 +143,7 @@ impl<S: State> Service<S> {
         let now = Instant::now();
         let mut pipeline = Pipeline {
             service: self,
-            pipe: Pipe::into(&[self.node.group(GROUP, &[]).handle]),
+            pipe: Pipe::into(&[self.node.group(self.group, &[]).handle]),
             caller: Caller::new(caller),
             queue: VecDeque::new(),
             open: BTreeMap::new(),
@@ -338,7 +338,7 @@ impl<S: State> Pipeline<'_, S> {
     /// the former leader instead of waiting for their timeouts.
     fn follow_leadership(&mut self) {
         let term = self.service.with_replica(|it| it.group().term());
-        let leadership = term.zip(self.service.node.leader(GROUP));
+        let leadership = term.zip(self.service.node.leader(self.service.group));
         if std::mem::replace(&mut self.leadership, leadership) == leadership || leadership.is_none()
         {
             return;
@@ -479,7 +479,7 @@ impl<S: State> Pipeline<'_, S> {
         let required = next.work.required;
         required > 0
             && since.is_none_or(|since| self.now < since + crate::system::paced(ANNOUNCEMENTS))
-            && required > self.service.reports.borrow().cluster_version
+            && required > self.service.versions().borrow().cluster_version
     }
 
     /// Takes up to `count` commands from the queue, opens a batch for them, and returns its number.

@@ -3,6 +3,7 @@
 use super::agreement::identity;
 use super::directory;
 use super::error::Error;
+use super::machines::MachineKind;
 use super::vetting::Dialect;
 use crate::limits::ADDRESS_LENGTH_MAX;
 use crate::peer::{Cluster, FIRST_CLIENT, PeerTls};
@@ -49,6 +50,8 @@ pub struct Config {
     pub(super) priority: u8,
     /// Set by a typed member when it starts.
     pub(super) dialect: Option<Dialect>,
+    /// The types of a host's groups. A member with a single group has none.
+    pub(super) kinds: Vec<MachineKind>,
 }
 
 impl Config {
@@ -82,6 +85,7 @@ impl Config {
             compare_interval: Duration::from_secs(1),
             priority: 0,
             dialect: None,
+            kinds: Vec::new(),
         }
     }
 
@@ -201,7 +205,7 @@ impl Config {
     /// The same as for [`Config::init`]. [`Error::Config`] is also returned if the backup is
     /// missing or damaged.
     pub fn init_from(&self, backup: impl AsRef<Path>) -> Result<(), Error> {
-        self.check().map_err(Error::Config)?;
+        self.alone()?.check().map_err(Error::Config)?;
         if self.origin() != Origin::Founder {
             let why = "only a founder starts from a backup; a member that joins gets its state from the leader";
             return Err(Error::Config(why.to_owned()));
@@ -212,6 +216,12 @@ impl Config {
     /// Returns the origin to record if this member's directory is empty.
     pub(super) fn origin(&self) -> Origin {
         if self.id < self.founders.len() as u64 { Origin::Founder } else { Origin::Joiner }
+    }
+
+    /// Refuses the settings of a host.
+    pub(super) fn alone(&self) -> Result<&Self, Error> {
+        let why = "settings with a `kind` are a host's, so use `Host::start` or `Host::restore`";
+        if self.kinds.is_empty() { Ok(self) } else { Err(Error::Config(why.to_owned())) }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
@@ -242,6 +252,15 @@ impl Config {
         }
         if !SNAPSHOT_INTERVALS.contains(&self.snapshot_interval) {
             return Err(format!("the snapshot interval is outside {SNAPSHOT_INTERVALS:?} bytes"));
+        }
+        for (at, kind) in self.kinds.iter().enumerate() {
+            if self.kinds[..at].iter().any(|it| it.name == kind.name || it.type_id == kind.type_id)
+            {
+                return Err(format!(
+                    "the kind {:?} has the name or the type of another",
+                    kind.name
+                ));
+            }
         }
         self.tls.clone().transpose().map(drop)
     }
@@ -275,12 +294,15 @@ impl Config {
     }
 
     /// Returns a hash of the name and the founders. Members that disagree on either refuse to
-    /// connect to each other.
+    /// connect to each other, and so do a host and a member with a single group.
     pub(super) fn cluster_id(&self) -> [u8; 16] {
         let mut hash = Context::new(&SHA256);
         for text in std::iter::once(&self.name).chain(&self.founders) {
             hash.update(&(text.len() as u64).to_le_bytes());
             hash.update(text.as_bytes());
+        }
+        if !self.kinds.is_empty() {
+            hash.update(b"hosts");
         }
         std::array::from_fn({
             let hash = hash.finish();

@@ -137,18 +137,19 @@ impl<'a> Directory<'a> {
     /// unless an earlier start has done so.
     pub(super) fn restore_seed(
         &self,
-        opened: &Opened,
+        origin: Origin,
+        disk: &dyn Disk,
         machine: &mut dyn DiskStateMachine,
     ) -> Result<(), Error> {
         let failed = |error: io::Error| self.error(format!("{SEED_FILE}: {error}"));
         let seed = self.path.join(SEED_FILE);
-        if matches!(opened.origin, Origin::Backup(_)) && seed.try_exists().map_err(failed)? {
+        if matches!(origin, Origin::Backup(_)) && seed.try_exists().map_err(failed)? {
             open_backup(&seed).map_err(failed)?.restore(machine).map_err(Error::failed)?;
             fs::remove_file(&seed).map_err(failed)?;
         }
         // Make the removal durable before any command is applied. Otherwise a crash could bring the
         // file back, and the backup would be restored again.
-        opened.disk.sync_directory().map_err(failed)
+        disk.sync_directory().map_err(failed)
     }
 
     /// Opens the directory, and records a start with the random id `run`. `origin` is used only if
@@ -256,7 +257,8 @@ impl<'a> Directory<'a> {
             self.error(format!("it belongs to member {}, not {}", owner & 0xff, self.id))
         } else {
             self.error(
-                "it belongs to another member, or to a cluster with another name or other founders",
+                "it belongs to another member, or to a cluster with another name or other founders, or \
+                 only one of it and the settings is a host's",
             )
         }
     }

@@ -7,7 +7,7 @@ use super::service::{Service, State};
 use ringleader_protocols::history::Era;
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Standing;
-use ringleader_replica::embed::{GROUP, Request, micros_of};
+use ringleader_replica::embed::{Request, micros_of};
 use ringleader_wire::Command;
 use std::time::SystemTime;
 
@@ -19,21 +19,34 @@ pub(super) fn clock() -> u64 {
     micros_of(SystemTime::now()).max(1)
 }
 
+/// Returns an index above any that a lost history may have used after `last`.
+pub(super) fn leap_after(last: u64) -> u64 {
+    // The era suffices for one lost history, even if the clock is wrong.
+    Era::of(last).next().floor().max(clock().saturating_mul(INDEXES_PER_MICROSECOND))
+}
+
 impl<S: State> Service<S> {
     /// Returns whether a process is a member, as far as this member knows. A process that was
     /// removed or never added may still have the secret, so the handshake does not settle this.
+    /// A hosted group serves every host.
     pub(super) fn is_insider(&self, node: NodeId) -> bool {
+        if node == self.node.id() || self.root.upgrade().is_some_and(|it| it.is_insider(node)) {
+            return true;
+        }
         let is_listed = self.with_replica(|it| {
             let members = it.state().members();
             members.member(node).is_some_and(|(member, standing)| {
                 standing != Standing::Leaving || members.voters.contains(member.slot)
             })
         });
-        node == self.node.id() || (is_listed == Some(true) && !self.offered.borrow().has_left(node))
+        is_listed == Some(true) && !self.offered.borrow().has_left(node)
     }
 
-    /// Returns whether this member has learned that it is no longer one.
+    /// Returns whether this process has learned that it no longer belongs to the cluster.
     pub(super) fn has_left(&self) -> bool {
+        if let Some(root) = self.root.upgrade() {
+            return root.has_left();
+        }
         let own = self.node.id();
         self.offered.borrow().has_left(own)
             || self.with_replica(|it| it.state().members().has_left(own)) == Some(true)
@@ -69,6 +82,7 @@ impl<S: State> Service<S> {
     pub(super) fn may_stamp(&self) -> bool {
         let is_upgraded = |node| node == self.node.id() || self.fitness_of(node).is_some();
         self.has_time()
+            || self.is_hosted()
             || self.leap.borrow().is_some()
             || self.is_being_founded()
             || self.applied_members().listed().iter().all(|it| is_upgraded(it.0.node))
@@ -80,17 +94,14 @@ impl<S: State> Service<S> {
         let last = self.with_replica(|it| {
             it.state().bookkeeping().index_of(it.group(), it.group().log().last())
         });
-        // The era suffices for one lost history, even if the clock is wrong.
-        let next_era = Era::of(last.unwrap_or_default()).next().floor();
-        let index = next_era.max(clock().saturating_mul(INDEXES_PER_MICROSECOND));
-        self.leap.replace(Some(Request::Leap(index).encode()));
+        self.leap.replace(Some(Request::Leap(leap_after(last.unwrap_or_default())).encode()));
     }
 
     /// Writes the leap that is owed, if any. Returns whether none is owed any more.
     pub(super) async fn pay_leap(&self) -> bool {
         let leap = self.leap.borrow().clone();
         if let Some(leap) = leap
-            && let crate::Outcome::Done(_) = self.node.write_here(GROUP, leap.clone()).await
+            && let crate::Outcome::Done(_) = self.node.write_here(self.group, leap.clone()).await
         {
             self.leap.borrow_mut().take_if(|it| *it == leap);
         }

@@ -7,11 +7,12 @@ use crate::outcome::Outcome;
 use bytes::Bytes;
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_protocols::host::NodeId;
-use ringleader_replica::embed::{Errand, GROUP, Request};
+use ringleader_replica::embed::{Errand, Request};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The service for one-way messages that carry a [`Fitness`]. Such a message also shows that its
 /// sender reads the fourth format version.
@@ -31,6 +32,9 @@ const HAND_OVER_REST: Duration = Duration::from_secs(2);
 const TIMER_INTERVAL: Duration = Duration::from_millis(50);
 const TIMERS_PER_ENTRY: usize = 1024;
 
+/// How often a resting leader with a timer reads the clock, which may have been set.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(5);
+
 /// How well a member suits the leadership.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fitness {
@@ -48,22 +52,26 @@ impl Rivals {
     pub(super) fn new(priority: u8) -> Self {
         Self { own: Cell::new(Fitness { priority, is_busy: false }), others: RefCell::default() }
     }
-
-    pub(super) fn on_message(&self, from: NodeId, message: &[u8]) {
-        if let [priority, is_busy, ..] = *message {
-            let fitness = Fitness { priority, is_busy: is_busy != 0 };
-            self.others.borrow_mut().insert(from, (fitness, Instant::now()));
-        }
-    }
 }
 
 impl<S: State> Service<S> {
+    pub(super) fn on_fitness(&self, from: NodeId, message: &[u8]) {
+        if let [priority, is_busy, ..] = *message {
+            let fitness = Fitness { priority, is_busy: is_busy != 0 };
+            self.rivals.others.borrow_mut().insert(from, (fitness, Instant::now()));
+            // A busy leader needs to hear who could take over.
+            if fitness.is_busy {
+                self.rouse();
+            }
+        }
+    }
+
     pub(super) fn fitness_of(&self, node: NodeId) -> Option<Fitness> {
         self.rivals.others.borrow().get(&node).map(|it| it.0)
     }
 
     /// Fires the timers that are due, and migrates the state once every member has a new version.
-    pub(super) async fn keep_time(&self) {
+    pub(super) async fn keep_time(&self) -> Infallible {
         let mut reports = self.reports.subscribe();
         loop {
             drop(reports.wait_for(super::Report::is_leader).await);
@@ -72,13 +80,18 @@ impl<S: State> Service<S> {
             } else {
                 TIMER_INTERVAL
             };
-            if !pause.is_zero() {
-                sleep(pause).await;
+            if pause.is_zero() {
+                continue;
+            }
+            if self.is_resting() {
+                drop(timeout(pause, self.awake()).await);
+            } else {
+                sleep(pause.min(TIMER_INTERVAL)).await;
             }
         }
     }
 
-    /// Writes one entry if any is due. Returns how long to wait before the next call.
+    /// Writes one entry if any is due. Returns the longest time to wait before the next call.
     async fn write_what_is_due(&self) -> Duration {
         let found = self.with_replica(|it| {
             let timeline = it.state().bookkeeping().timeline();
@@ -93,9 +106,9 @@ impl<S: State> Service<S> {
         } else if reached > version {
             (Request::Migrate(reached), TIMER_INTERVAL)
         } else {
-            return next.map_or(TIMER_INTERVAL, Duration::from_micros).min(TIMER_INTERVAL);
+            return next.map_or(Duration::MAX, |it| Duration::from_micros(it).min(CLOCK_INTERVAL));
         };
-        match self.node.write_here(GROUP, request.encode()).await {
+        match self.node.write_here(self.group, request.encode()).await {
             Outcome::Done(_) => pause,
             Outcome::Refused(_) | Outcome::Unknown => RETRY_DELAY,
         }
@@ -103,12 +116,15 @@ impl<S: State> Service<S> {
 
     /// Tells the other members how fit this one is. As the leader, hands over to a voter with a
     /// higher priority, or to any voter if this member's state machine is stuck.
-    pub(super) async fn keep_best_leader(&self) {
+    pub(super) async fn keep_best_leader(&self) -> Infallible {
         let (mut last_trip, mut rests_until) = ((None, Instant::now()), Instant::now());
         let mut earlier_commit = None;
         loop {
             let trip = self.with_replica(|it| it.state().place().trip()).flatten();
             let trip = trip.filter(|it| it.1 == Errand::Call);
+            if trip.is_some() {
+                self.rouse();
+            }
             if trip.is_none() || trip != last_trip.0 {
                 last_trip = (trip, Instant::now());
             }
@@ -117,8 +133,8 @@ impl<S: State> Service<S> {
             self.rivals.own.set(own);
             self.rivals.others.borrow_mut().retain(|_, it| it.1.elapsed() < FITNESS_LIFE);
             let message = Bytes::from(vec![own.priority, own.is_busy.into()]);
-            for peer in self.node.peers() {
-                self.node.send(peer, FITNESS_SERVICE, message.clone());
+            for peer in self.others() {
+                self.send(peer, FITNESS_SERVICE, message.clone());
             }
             let commit =
                 self.with_replica(|it| it.group().is_leader().then(|| it.group().commit()));
@@ -126,10 +142,10 @@ impl<S: State> Service<S> {
                 && Instant::now() >= rests_until
                 && let Some(slot) = self.better_leader(needed, away >= STUCK_AFTER)
             {
-                self.node.transfer(GROUP, slot).await;
+                self.node.transfer(self.group, slot).await;
                 rests_until = Instant::now() + HAND_OVER_REST;
             }
-            sleep(FITNESS_INTERVAL).await;
+            self.pause(FITNESS_INTERVAL).await;
         }
     }
 

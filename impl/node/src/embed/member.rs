@@ -4,10 +4,12 @@ use super::commands::Command;
 use super::config::Config;
 use super::error::Error;
 use super::lane::{Budget, Lane, Work};
+use super::lanes::{Change, Door, Ending, Job};
+use super::machines::Erased;
 use super::pending::{Pending, Reply};
 use super::reads::{Closure, Kind, Read};
 use super::report::{Peer, Report};
-use super::thread::{Change, Channels, IS_MEMBERS_THREAD, Job, Lanes, in_memory, on_disk};
+use super::thread::{Channels, IS_MEMBERS_THREAD, in_memory, on_disk};
 use super::watcher::Watcher;
 use ringleader_replica::embed::{BYTES_MAX, BoxError, DiskStateMachine, StateMachine};
 use std::any::Any;
@@ -16,7 +18,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 /// A running member of a cluster. Any call can be made on any member, which forwards it to the
 /// leader if necessary.
@@ -31,12 +33,13 @@ use tokio::sync::{oneshot, watch};
 #[derive(Clone)]
 pub struct Member {
     shared: Arc<Shared>,
+    door: Door,
     waits: bool,
+    is_hosted: bool,
 }
 
 struct Shared {
-    lanes: Arc<Lanes>,
-    reports: watch::Receiver<Report>,
+    stop: Arc<Notify>,
     /// The result with which the member has ended. It is set once the port and the directory are
     /// free.
     ended: watch::Receiver<Option<Result<(), Error>>>,
@@ -54,7 +57,7 @@ impl Member {
     /// # Errors
     /// [`Error::NotInitialized`], [`Error::Directory`], [`Error::Config`] or [`Error::Failed`].
     pub fn start(config: Config, machine: impl StateMachine) -> Result<Self, Error> {
-        Self::spawn(config, true, |config, channels| in_memory(config, machine, channels)).wait()
+        Self::spawn_in_memory(config, true, Erased::of(machine)).wait()
     }
 
     /// Like [`Member::start`], but for a state machine that keeps its state on disk. The member
@@ -65,25 +68,36 @@ impl Member {
     /// The same as for [`Member::start`]. [`Error::Failed`] is also returned if `machine` has lost
     /// commands that it had synced, or holds commands that this member has never had.
     pub fn start_on_disk(config: Config, machine: impl DiskStateMachine) -> Result<Self, Error> {
-        Self::spawn(config, true, |config, channels| on_disk(config, Box::new(machine), channels))
-            .wait()
+        Self::spawn_on_disk(config, true, Box::new(machine)).wait()
     }
 
     /// Like [`Member::start`], but for an asynchronous program. Neither this call nor dropping the
     /// last handle blocks, so await [`Member::stop`] before the program exits or opens the
     /// directory again.
     pub fn start_async(config: Config, machine: impl StateMachine) -> Pending<Self> {
-        Self::spawn(config, false, |config, channels| in_memory(config, machine, channels))
+        Self::spawn_in_memory(config, false, Erased::of(machine))
     }
 
     /// Like [`Member::start_async`], but for a state machine that keeps its state on disk.
     pub fn start_on_disk_async(config: Config, machine: impl DiskStateMachine) -> Pending<Self> {
-        Self::spawn(config, false, |config, channels| on_disk(config, Box::new(machine), channels))
+        Self::spawn_on_disk(config, false, Box::new(machine))
+    }
+
+    fn spawn_in_memory(config: Config, joins: bool, machine: Erased) -> Pending<Self> {
+        Self::spawn(config, joins, |config, channels| in_memory(config.alone()?, machine, channels))
+    }
+
+    fn spawn_on_disk(
+        config: Config,
+        joins: bool,
+        machine: Box<dyn DiskStateMachine>,
+    ) -> Pending<Self> {
+        Self::spawn(config, joins, |config, channels| on_disk(config.alone()?, machine, channels))
     }
 
     /// Starts the member's thread. If `joins` is true, dropping the last handle waits for that
     /// thread to end.
-    fn spawn(
+    pub(super) fn spawn(
         config: Config,
         joins: bool,
         run: impl FnOnce(&Config, Channels) -> Result<(), Error> + Send + 'static,
@@ -91,10 +105,10 @@ impl Member {
         if let Err(why) = config.check() {
             return Pending::failed(Error::Config(why));
         }
-        let (lanes, (end, ended)) = (Arc::<Lanes>::default(), watch::channel(None));
-        let (started, has_started) = oneshot::channel();
-        let (publisher, reports) = watch::channel(Report::default());
-        let channels = Channels { started, lanes: Arc::clone(&lanes), reports: publisher };
+        let ((started, has_started), (end, ended)) = (oneshot::channel(), watch::channel(None));
+        let (ending, stop) = (Ending::default(), Arc::<Notify>::default());
+        let (door, channels) =
+            (ending.door(), Channels { started, stop: Arc::clone(&stop), ending });
         let thread = thread::Builder::new()
             .name(format!("member-{}", config.id))
             .stack_size(super::thread::STACK_BYTES);
@@ -103,8 +117,8 @@ impl Member {
             Ok(thread) => joins.then_some(thread),
             Err(error) => return Pending::failed(Error::failed(error)),
         };
-        let member =
-            Self { shared: Arc::new(Shared { lanes, reports, ended, thread }), waits: false };
+        let shared = Arc::new(Shared { stop, ended, thread });
+        let member = Self { shared, door, waits: false, is_hosted: false };
         Pending::new(async move {
             match has_started.await {
                 Ok(()) => Ok(member),
@@ -119,7 +133,12 @@ impl Member {
     /// it has been sent, so the member holds only the commands that callers are waiting for.
     #[must_use]
     pub fn waiting(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), waits: true }
+        Self { waits: true, ..self.clone() }
+    }
+
+    /// Returns the handle of a group that runs on this member's thread.
+    pub(super) fn beside(&self, door: Door) -> Self {
+        Self { shared: Arc::clone(&self.shared), door, waits: false, is_hosted: true }
     }
 
     /// Applies a command on every member, and returns the answer of [`StateMachine::apply`] once a
@@ -138,7 +157,7 @@ impl Member {
     /// until every member has announced that version. Once such a command has been applied, a
     /// member with a lower version stops rather than apply it.
     pub fn apply_requiring(&self, version: u64, command: impl Into<Vec<u8>>) -> Pending<Vec<u8>> {
-        let (bytes, (budget, lane)) = (command.into(), &self.shared.lanes.commands);
+        let (bytes, (budget, lane)) = (command.into(), &self.door.lanes.commands);
         self.submit((budget, lane), bytes.len(), |reply| Command {
             bytes,
             required: version,
@@ -201,14 +220,14 @@ impl Member {
         after: u64,
         decode: fn(Vec<u8>) -> Result<E, BoxError>,
     ) -> Watcher<E> {
-        Watcher::new(Arc::clone(&self.shared.lanes.feed), after, decode)
+        Watcher::new(Arc::clone(&self.door.lanes.feed), after, decode)
     }
 
     /// Returns this member's view of the cluster, without contacting other members. A change of
     /// role, term or leader is visible at once, and the other fields are up to 50 ms old.
     #[must_use]
     pub fn report(&self) -> Report {
-        self.shared.reports.borrow().clone()
+        self.door.reports.borrow().clone()
     }
 
     /// Waits for a [`Report`] that satisfies `condition`, starting with the current report. The
@@ -220,7 +239,7 @@ impl Member {
         &self,
         mut condition: impl FnMut(&Report) -> bool + Send + 'static,
     ) -> Pending<Report> {
-        let mut reports = self.shared.reports.clone();
+        let mut reports = self.door.reports.clone();
         Pending::new(async move {
             loop {
                 // Clone the report, so that a slow condition does not block the member.
@@ -241,6 +260,9 @@ impl Member {
     /// state is large, add a learner and then promote it.
     ///
     /// If the address was wrong, repeat the call with the same id and the right address.
+    ///
+    /// A group of a [`Host`](super::Host) takes the id of any host, even of one that has left the
+    /// group before, and ignores the address.
     pub fn add_voter(&self, id: u64, address: impl Into<String>) -> Pending<()> {
         self.admit_member(id, Some(address.into()), true)
     }
@@ -321,8 +343,13 @@ impl Member {
     /// Hands over leadership, takes a snapshot and stops the member. Open calls fail. The result is
     /// the same as that of [`Member::stopped`]. If a query or a command is stuck, the member stops
     /// without a snapshot after [`Config::timeout`], and the call fails.
+    ///
+    /// A group of a [`Host`](super::Host) refuses this call, because it stops only with its host.
     pub fn stop(&self) -> Pending<()> {
-        self.shared.lanes.stop.notify_one();
+        if self.is_hosted {
+            return Pending::failed(Error::Refused("a group stops only with its host".to_owned()));
+        }
+        self.shared.stop.notify_one();
         self.stopped()
     }
 
@@ -347,7 +374,7 @@ impl Member {
         bytes: usize,
         read: impl FnOnce(Reply<T>) -> Read,
     ) -> Pending<T> {
-        let (budget, lanes) = &self.shared.lanes.reads;
+        let (budget, lanes) = &self.door.lanes.reads;
         self.submit((budget, &lanes[kind as usize]), bytes, read)
     }
 
@@ -363,7 +390,7 @@ impl Member {
         // Pass `false`, so that a call fails when the budget is used up. Other calls may wait
         // instead, because dropping their `Pending` frees them. An administrative call starts at
         // once and cannot be canceled, so only the budget limits its memory.
-        let (budget, lane) = &self.shared.lanes.jobs;
+        let (budget, lane) = &self.door.lanes.jobs;
         submit((budget, lane), false, bytes, job)
     }
 
@@ -400,15 +427,13 @@ fn submit<T: Send + 'static, W: Work>(
 
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Member")
-            .field("id", &self.shared.reports.borrow().id)
-            .finish_non_exhaustive()
+        f.debug_struct("Member").field("id", &self.door.reports.borrow().id).finish_non_exhaustive()
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.lanes.stop.notify_one();
+        self.stop.notify_one();
         // The member's thread must not join itself. The last handle is dropped on that thread if
         // the state machine or a closure held it.
         if let Some(thread) = self.thread.take_if(|_| !IS_MEMBERS_THREAD.get()) {

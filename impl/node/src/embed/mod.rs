@@ -22,12 +22,11 @@
 //! ```
 //!
 //! For a state that does not fit in memory, implement [`DiskStateMachine`] and call [`Member::start_on_disk`], as
-//! `examples/redb_store.rs` does.
+//! `examples/redb_store.rs` does. To run many groups in one process, start a [`Host`].
 
 // The module `thread` runs the member's thread, and `member` is the application's handle to it.
-// Calls reach the thread through the queues in `lane`. The thread runs the `Service` from
-// `service`, whose methods are spread over `commands`, `reads`, `changes`, `upkeep`, `agreement`,
-// `gate`, `leading`, `vetting` and `backup`.
+// Calls reach the thread through the queues in `lanes`. The thread runs a `Service` for each group.
+// `host` is the handle of a process with many groups, and `hosting` runs those groups.
 mod agreement;
 mod backup;
 mod changes;
@@ -36,13 +35,20 @@ mod config;
 mod directory;
 mod error;
 mod gate;
+mod group_table;
+mod host;
+mod hosting;
 mod lane;
+mod lanes;
 mod leading;
+mod machines;
 mod member;
+mod messages;
 mod pending;
 mod progress;
 mod reads;
 mod report;
+mod rest;
 mod service;
 mod thread;
 #[cfg(feature = "tls")]
@@ -55,10 +61,12 @@ mod window;
 
 pub use config::Config;
 pub use error::Error;
+pub use host::Host;
 pub use member::Member;
 pub use pending::Pending;
 pub use report::{Peer, PendingChange, Report, Role};
 pub use ringleader_replica::embed::{
-    BYTES_MAX, Batch, BoxError, Context, DiskStateMachine, Halt, Records, StateMachine, Watched,
+    BYTES_MAX, Batch, BoxError, Context, DiskStateMachine, Frozen, Halt, Records, StateMachine,
+    Watched,
 };
 pub use watcher::Watcher;

@@ -8,6 +8,7 @@
 
 use super::error::Error;
 use super::lane::{Deadline, Lane, Queued, Work};
+use super::machines::Erased;
 use super::pending::Reply;
 use super::progress::{Position, Progress};
 use super::service::{RETRY_DELAY, Service, State, no_leader, refused, removed, result_of};
@@ -18,8 +19,7 @@ use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
 use ringleader_replica::Replica;
 use ringleader_replica::embed::{
-    ANSWERS_BYTES_MAX, Application, BYTES_MAX, Errand, GROUP, Items, Place, Request, Response,
-    guarded,
+    ANSWERS_BYTES_MAX, Application, BYTES_MAX, Errand, Items, Place, Request, Response, guarded,
 };
 use std::any::{Any, type_name};
 use std::collections::VecDeque;
@@ -131,7 +131,7 @@ impl Read {
                 Ok(answer) => Err(Error::AnswerTooLong(answer.len() as u64)),
                 Err(error) => Err(Error::Refused(error.to_string())),
             }),
-            Self::Closure(look) => look.run(machine.as_any()),
+            Self::Closure(look) => look.run(Erased::unwrapped(machine.as_any())),
         }
     }
 
@@ -217,7 +217,7 @@ impl<S: State> Loan<'_, S> {
             .await
             .expect("the panics of the application are caught");
         self.place.put_back(machine);
-        local.change_host(|host| host.repeat_pending(GROUP));
+        local.change_host(|host| host.repeat_pending(self.service.group));
         let turn = local.next_turn();
         local.wake_driver();
         tokio::select! {
@@ -265,7 +265,7 @@ impl<S: State> Service<S> {
         failures: usize,
     ) -> Result<(), Error> {
         let is_query = !matches!(kind, Kind::Closure | Kind::StaleClosure);
-        let leader = self.node.leader(GROUP).filter(|&it| it != self.node.id());
+        let leader = self.node.leader(self.group).filter(|&it| it != self.node.id());
         if !self.has_own_copy() {
             if !is_query {
                 let why = "this member has no copy of the state: it is joining, or was removed";
@@ -314,7 +314,7 @@ impl<S: State> Service<S> {
             return Ok(LogIndex::ZERO);
         }
         let request = if self.has_time() { Request::ReadIndex } else { Request::Applied };
-        let answer = answer_of(self.node.read(GROUP, &[], request.encode()).await)?;
+        let answer = answer_of(self.node.read(self.group, &[], request.encode()).await)?;
         let entry = result_of(Response::decode(&answer))?.try_into();
         Ok(LogIndex(u64::from_le_bytes(entry.map_err(|_| Error::Unknown)?)))
     }
@@ -330,13 +330,14 @@ impl<S: State> Service<S> {
             let state = replica.readable_eventually().filter(|_| replica.status().applied >= entry);
             state.map(|it| it.place().clone())
         };
+        self.rouse();
         let place = self.until("this member lags behind the leader", current).await?;
         let turn = self.lending.lock().await;
         place.set_wanted(true);
         let taken = self.until("the state machine is busy", |it| current(it)?.take(errand)).await;
         place.set_wanted(false);
         if taken.is_err() {
-            self.node.0.local.change_host(|host| host.repeat_pending(GROUP));
+            self.node.0.local.change_host(|host| host.repeat_pending(self.group));
             self.node.0.local.wake_driver();
         }
         Ok(Loan { service: self, machine: taken?, place, _turn: turn })
@@ -351,8 +352,8 @@ impl<S: State> Service<S> {
                 break;
             }
         }
-        let (services, time_limit) = (&self.node.0.services, self.timeout.max(CALL_TIMEOUT));
-        let answer = services.call_once(peer, QUERY_SERVICE, request.into(), time_limit).await;
+        let time_limit = self.timeout.max(CALL_TIMEOUT);
+        let answer = self.ask(peer, (QUERY_SERVICE, request.into()), time_limit).await;
         let answer = answer.ok().filter(|it| !it.is_empty());
         let answer = answer.ok_or_else(|| refused(RefusedBecause::TimedOut))?;
         Items(&answer).for_each(|it| backlog.answer(Response::from_bytes(it)));

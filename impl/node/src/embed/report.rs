@@ -4,7 +4,7 @@ use super::service::{Service, State};
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Standing;
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{GROUP, Members};
+use ringleader_replica::embed::Members;
 use std::collections::BTreeMap;
 
 /// The last entry that each member has applied.
@@ -164,7 +164,7 @@ impl<S: State> Service<S> {
         let role = match members.member(node.id()) {
             _ if raft.is_leader() && has_applied_own_term(replica) => Role::Leader,
             _ if raft.is_leader() || raft.is_candidate() => Role::Candidate,
-            _ if node.0.local.is_member(GROUP, replica) => Role::Follower,
+            _ if node.0.local.is_member(self.group, replica) => Role::Follower,
             Some((_, Standing::Learner)) => Role::Learner,
             _ if members.voters.contains(raft.id()) => Role::Removed,
             Some((_, Standing::Leaving)) => Role::Removed,
@@ -174,7 +174,7 @@ impl<S: State> Service<S> {
         // Unless this member is a follower, report only a reachable leader. A member that never
         // campaigns would otherwise name a dead leader forever.
         let leader =
-            node.leader(GROUP).filter(|&it| role == Role::Follower || node.is_reachable(it));
+            node.leader(self.group).filter(|&it| role == Role::Follower || node.is_reachable(it));
         let (index_of, peers) = (|entry| bookkeeping.index_of(raft, entry), self.peers(members));
         let lowest_version = peers.values().map(|it| it.version).min().unwrap_or_default();
         Report {

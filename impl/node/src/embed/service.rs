@@ -1,27 +1,34 @@
-//! Defines [`Service`], the state that the tasks on a member's thread share. The modules
-//! `commands`, `reads`, `changes`, `upkeep`, `agreement`, `gate`, `leading`, `vetting` and
-//! `backup` add methods to it.
+//! Defines [`Service`], the state that the tasks of one group share. The sibling modules add methods
+//! to it.
+//!
+//! Each process has a *root* group, which keeps the addresses and the cluster's id. On a host, the
+//! root's state is the table of the other groups, which are called *hosted*.
 
 use super::agreement::Agreement;
 use super::config::Config;
 use super::error::Error;
 use super::lane::Deadline;
+use super::lanes::Lanes;
 use super::leading::Rivals;
 use super::progress::Position;
 use super::report::{AppliedBy, Report};
+use super::rest::Rest;
+use super::thread::Seat;
 use super::vetting::Dialect;
 use crate::input::Input;
 use crate::limits::{LEADERLESS_MAX, REQUEST_TIMEOUT};
 use crate::node::Node;
 use crate::outcome::RefusedBecause;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::Standing;
+use ringleader_protocols::host::{GroupId, NodeId};
 use ringleader_replica::Replica;
 use ringleader_replica::embed::{Bridge, Errand, GROUP, Members, Place, Response};
 use ringleader_wire::Command;
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,6 +41,13 @@ pub(super) use ringleader_replica::embed::EmbeddedState as State;
 
 pub(super) struct Service<S: State> {
     pub(super) node: Node<S>,
+    pub(super) group: GroupId,
+    /// The root, if this group is hosted.
+    pub(super) root: Weak<Self>,
+    /// The hosted groups, if this is the root.
+    pub(super) hosted: RefCell<BTreeMap<GroupId, Rc<Self>>>,
+    pub(super) rest: Rest,
+    pub(super) lanes: Arc<Lanes>,
     pub(super) bridge: Rc<Bridge>,
     /// Wakes the command task when answers have arrived, or when the leader or the cluster id has
     /// changed.
@@ -61,17 +75,16 @@ pub(super) struct Service<S: State> {
 }
 
 impl<S: State> Service<S> {
-    pub(super) fn new(
-        node: Node<S>,
-        config: &Config,
-        (bridge, stirred): (Rc<Bridge>, Rc<Notify>),
-        agreement: Agreement,
-        reports: watch::Sender<Report>,
-    ) -> Self {
+    pub(super) fn new(node: Node<S>, config: &Config, seat: &Seat, agreement: Agreement) -> Self {
         Self {
             node,
-            bridge,
-            stirred,
+            group: seat.group,
+            root: Weak::new(),
+            hosted: RefCell::default(),
+            rest: Rest::new(),
+            lanes: Arc::clone(&seat.lanes),
+            bridge: Rc::clone(&seat.bridge),
+            stirred: Rc::clone(&seat.stirred),
             lending: Mutex::new(()),
             agreement,
             rivals: Rivals::new(config.priority),
@@ -80,7 +93,7 @@ impl<S: State> Service<S> {
             timeout: config.timeout,
             cluster: config.cluster_id(),
             founders: config.founders(),
-            reports,
+            reports: seat.reports.clone(),
             changed: Notify::new(),
             offered: RefCell::default(),
             applied_by: RefCell::default(),
@@ -88,8 +101,47 @@ impl<S: State> Service<S> {
         }
     }
 
+    pub(super) fn is_hosted(&self) -> bool {
+        self.group != GROUP
+    }
+
+    /// Returns the service of a group. Call this on the root.
+    pub(super) fn find(self: &Rc<Self>, group: GroupId) -> Option<Rc<Self>> {
+        if group == GROUP {
+            Some(Rc::clone(self))
+        } else {
+            self.hosted.borrow().get(&group).cloned()
+        }
+    }
+
+    /// Calls `look` on the replica. A hosted replica counts only once it has its first snapshot,
+    /// because it knows no members until then.
     pub(super) fn with_replica<T>(&self, look: impl FnOnce(&Replica<S>) -> T) -> Option<T> {
-        self.node.0.local.with_replica(GROUP, look)
+        self.node.0.local.with_replica(self.group, |it| {
+            (!self.is_hosted() || it.state().members().table().is_some()).then(|| look(it))
+        })?
+    }
+
+    /// Returns the processes that may be members of this group, other than this one.
+    pub(super) fn others(&self) -> Vec<NodeId> {
+        if !self.is_hosted() {
+            return self.node.peers();
+        }
+        let listed = self.with_replica(|it| it.state().members().listed()).unwrap_or_default();
+        listed.into_iter().map(|it| it.0.node).filter(|&it| it != self.node.id()).collect()
+    }
+
+    /// Returns the reports that show the versions of the application. A host that is no member of a
+    /// hosted group takes those of all hosts.
+    pub(super) fn versions(&self) -> watch::Receiver<Report> {
+        let root = self.root.upgrade().filter(|_| !self.has_own_copy());
+        root.as_deref().unwrap_or(self).reports.subscribe()
+    }
+
+    /// Makes the upkeep task run at once.
+    pub(super) fn note_change(&self) {
+        self.rouse();
+        self.changed.notify_one();
     }
 
     pub(super) fn applied_members(&self) -> Members {
@@ -126,7 +178,7 @@ impl<S: State> Service<S> {
                     own.slot == replica.group().id() && *standing != Standing::Leaving
                 })
             };
-            self.node.0.local.is_member(GROUP, replica) || is_listed().is_some()
+            self.node.0.local.is_member(self.group, replica) || is_listed().is_some()
         };
         self.with_replica(has_one) == Some(true)
     }
@@ -137,7 +189,7 @@ impl<S: State> Service<S> {
         let applied =
             applied.ok_or_else(|| Error::Refused("this member has no state".to_owned()))?;
         let (failures, _) = self.bridge.snapshot_failures();
-        self.tell(Input::Checkpoint(GROUP)).await;
+        self.tell(Input::Checkpoint(self.group)).await;
         let taken = |it: &Replica<S>| match self.bridge.snapshot_failures() {
             _ if it.checkpointed() >= applied => {
                 Some(Ok(it.state().bookkeeping().index_of(it.group(), it.checkpointed())))

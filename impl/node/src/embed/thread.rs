@@ -1,28 +1,31 @@
 //! The thread behind a [`Member`](super::Member): it starts the node, and serves calls until the node has ended.
 
 use super::agreement::Agreement;
-use super::commands::Command;
 use super::config::Config;
 use super::directory::Opened;
 use super::error::Error;
-use super::lane::{Budget, Lane, Work};
-use super::pending::Reply;
-use super::reads::{Kind, Read};
-use super::report::{Peer, Report, Role};
+use super::hosting::{Exchange, Hosting};
+use super::lanes::{Ending, Lanes};
+use super::machines::Erased;
+use super::report::Report;
 use super::service::{Service, State};
-use crate::limits::APPLY_SLICE;
+use super::upkeep::Failure;
+use crate::limits::{APPLY_SLICE, LEADERLESS_MAX};
 use crate::node::Node;
 use ring::rand::{SystemRandom, generate};
+use ringleader_protocols::host::GroupId;
 use ringleader_replica::embed::{
-    Bridge, DiskStateMachine, Embedded, Feed, GROUP, Limits, OnDisk, StateMachine, Workers, guarded,
+    Bridge, DiskStateMachine, Embedded, GROUP, Limits, Lineage, OnDisk, StateMachine, Workers,
+    guarded,
 };
 use ringleader_replica::host::States;
+use ringleader_storage::disk::Disk;
+use ringleader_storage::store::Store;
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
-use std::path::PathBuf;
+use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
 thread_local! {
@@ -35,99 +38,74 @@ thread_local! {
 /// debug build.
 pub(super) const STACK_BYTES: usize = 32 << 20;
 
-/// An administrative call. Such calls are rare and take several steps, so each gets its own task.
-pub(super) enum Job {
-    Change(Change, Reply<()>),
-    Membership(Reply<BTreeMap<u64, Peer>>),
-    Snapshot(Reply<u64>),
-    Backup(PathBuf, Reply<u64>),
-}
-
-/// An administrative call that changes the cluster.
-pub(super) enum Change {
-    Admit { id: u64, address: Option<String>, votes: bool },
-    Demote(u64),
-    Remove(u64),
-    Cancel(u64),
-    Transfer(u64),
-    Recover,
-}
-
-impl Work for Job {
-    fn is_abandoned(&self, _: bool) -> bool {
-        false
-    }
-
-    fn fail(&mut self, error: Error) {
-        match self {
-            Self::Change(_, reply) => reply.send(Err(error)),
-            Self::Membership(reply) => reply.send(Err(error)),
-            Self::Snapshot(reply) | Self::Backup(_, reply) => reply.send(Err(error)),
-        }
-    }
-}
-
-/// The queues of calls to the member's thread, with a budget for each kind of call.
-#[derive(Default)]
-pub(super) struct Lanes {
-    pub(super) commands: (Budget, Lane<Command>),
-    /// The read queues, indexed by [`Kind`], and their shared budget.
-    pub(super) reads: (Budget, [Lane<Read>; Kind::ALL.len()]),
-    pub(super) jobs: (Budget, Lane<Job>),
-    pub(super) stop: Notify,
-    /// The way back, for events.
-    pub(super) feed: Arc<Feed>,
-}
+/// The most threads that run the application's code at once. A group uses up to three.
+const WORKERS_MAX: usize = 24;
 
 /// The thread's ends of the channels to its handle.
 pub(super) struct Channels {
     pub(super) started: oneshot::Sender<()>,
+    pub(super) stop: Arc<Notify>,
+    pub(super) ending: Ending,
+}
+
+/// What all groups of a process share.
+pub(super) struct Surroundings {
+    pub(super) store: Store,
+    disk: Arc<dyn Disk>,
+    pub(super) lineage: Lineage,
+    pub(super) random: u64,
+    version: u64,
+    /// The group of each job that has ended.
+    worked: mpsc::UnboundedSender<GroupId>,
+}
+
+/// What a group's replica and its service share.
+pub(super) struct Seat {
+    pub(super) group: GroupId,
+    /// How errors name a hosted group.
+    pub(super) label: String,
     pub(super) lanes: Arc<Lanes>,
     pub(super) reports: watch::Sender<Report>,
+    pub(super) bridge: Rc<Bridge>,
+    pub(super) stirred: Rc<Notify>,
+    pub(super) workers: Workers,
 }
 
-/// A guard that closes the lanes and reports the member as stopped, regardless of how the thread
-/// ends.
-struct Ending(Arc<Lanes>, watch::Sender<Report>);
-
-impl Lanes {
-    fn close(&self) {
-        self.commands.1.close();
-        self.reads.1.iter().for_each(Lane::close);
-        self.jobs.1.close();
+impl Surroundings {
+    pub(super) fn seat(&self, group: GroupId, ending: &Ending, label: String) -> Seat {
+        let (lanes, reports) = (Arc::clone(&ending.lanes), ending.reports.clone());
+        let (stirred, worked) = (Rc::new(Notify::new()), self.worked.clone());
+        let (feed, woken) = (Arc::clone(&lanes.feed), Rc::clone(&stirred));
+        let bridge = Bridge::new(self.version, feed, self.random, move || woken.notify_one());
+        let workers = Workers::new(move |job| {
+            let worked = worked.clone();
+            spawn_blocking(move || {
+                job();
+                // The receiver is gone once the node has ended.
+                let _ = worked.send(group);
+            });
+        });
+        let workers = workers.with_slice(APPLY_SLICE);
+        let workers = if label.is_empty() { workers } else { workers.with_label(&label) };
+        Seat { group, label, lanes, reports, bridge: Rc::new(bridge), stirred, workers }
     }
-}
-
-impl Drop for Ending {
-    fn drop(&mut self) {
-        self.0.close();
-        self.0.feed.close();
-        self.1.send_modify(|it| (it.role, it.leader) = (Role::Stopped, None));
-    }
-}
-
-/// The resources of a member that are needed to construct its state.
-struct Surroundings<'a> {
-    opened: &'a Opened,
-    random: u64,
-    bridge: Rc<Bridge>,
-    workers: Workers,
 }
 
 /// The states for the host, the state machine's applied index if it stores one, and whether it
 /// gives digests.
-type Made<S> = Result<(States<S>, u64, bool), Error>;
+pub(super) type Made<S> = Result<(States<S>, u64, bool), Error>;
 
-pub(super) fn in_memory(
-    config: &Config,
-    machine: impl StateMachine,
-    channels: Channels,
-) -> Result<(), Error> {
-    run(config, channels, |Surroundings { opened, bridge, workers, .. }| {
+pub(super) fn in_memory(config: &Config, machine: Erased, channels: Channels) -> Result<(), Error> {
+    let states = |found: Surroundings, seat: &Seat| {
         let gives_digests = !matches!(guarded("digest", || machine.digest()), Ok(None));
-        let settings = (Limits::default(), bridge);
-        Ok((Embedded::states(machine, opened.store.clone(), settings, workers), 0, gives_digests))
-    })
+        let settings = (Limits::default(), Rc::clone(&seat.bridge));
+        Ok((
+            Embedded::states(machine, found.store, settings, seat.workers.clone()),
+            0,
+            gives_digests,
+        ))
+    };
+    run(config, channels, states, async |_| pending().await)
 }
 
 pub(super) fn on_disk(
@@ -135,38 +113,61 @@ pub(super) fn on_disk(
     mut machine: Box<dyn DiskStateMachine>,
     channels: Channels,
 ) -> Result<(), Error> {
-    run(config, channels, |Surroundings { opened, random, bridge, workers }| {
-        config.data_directory().restore_seed(opened, &mut *machine)?;
+    let states = |Surroundings { store, disk, lineage, random, .. }, seat: &Seat| {
+        config.data_directory().restore_seed(lineage.origin, &*disk, &mut *machine)?;
         let held = machine.applied().map_err(|error| {
             Error::Failed(format!("the state machine's `applied` failed: {error}"))
         })?;
         let gives_digests = !matches!(guarded("digest", || machine.digest()), Ok(Ok(None)));
-        let settings = (Limits::default(), random, bridge);
-        let storage = (opened.store.clone(), Arc::clone(&opened.disk));
-        Ok((OnDisk::states(machine, storage, settings, workers), held, gives_digests))
-    })
+        let (settings, workers) =
+            ((Limits::default(), random, Rc::clone(&seat.bridge)), seat.workers.clone());
+        Ok((OnDisk::states(machine, (store, disk), settings, workers), held, gives_digests))
+    };
+    run(config, channels, states, async |_| pending().await)
 }
 
-/// Runs a member. The port, the directory and the state machine are released when it returns.
+pub(super) fn hosting(
+    config: &Config,
+    exchange: Arc<Exchange>,
+    channels: Channels,
+) -> Result<(), Error> {
+    let groups = Hosting::new(config, exchange)?;
+    let states = |found, seat: &Seat| groups.states(found, seat);
+    let result = run(config, channels, states, async |root| groups.run(root).await);
+    groups.close();
+    result
+}
+
+/// Runs a member, and `beside` until it fails. The port, the directory and the state machine are
+/// released when it returns.
 fn run<S: State>(
     config: &Config,
-    channels: Channels,
-    states: impl FnOnce(Surroundings<'_>) -> Made<S>,
+    Channels { started, stop, ending }: Channels,
+    states: impl FnOnce(Surroundings, &Seat) -> Made<S>,
+    beside: impl AsyncFnOnce(&Rc<Service<S>>) -> Failure,
 ) -> Result<(), Error> {
-    let _ending = Ending(Arc::clone(&channels.lanes), channels.reports.clone());
     // The thread runs nothing else, so every line that it logs names the member.
     let _span = tracing::error_span!("member", id = config.id).entered();
     IS_MEMBERS_THREAD.set(true);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .max_blocking_threads(WORKERS_MAX)
         .thread_name(format!("member-{}", config.id))
         .thread_stack_size(STACK_BYTES)
         .on_thread_start(|| IS_MEMBERS_THREAD.set(true))
         .build()
         .map_err(Error::failed)?;
-    let result = LocalSet::new().block_on(&runtime, serve(config, channels, states));
+    let result = LocalSet::new().block_on(&runtime, async {
+        let (service, running) = start(config, &ending, states)?;
+        // Unblock `Member::start`, which waits for this signal.
+        let _ = started.send(());
+        serve(config, (&service, running), &stop, beside).await
+    });
     if result == Err(stuck()) {
         runtime.shutdown_background();
+    } else if !config.kinds.is_empty() {
+        // A host does not recall its groups' machines, so one of them may be stuck.
+        runtime.shutdown_timeout(config.timeout.max(LEADERLESS_MAX));
     }
     result
 }
@@ -175,38 +176,26 @@ fn stuck() -> Error {
     Error::failed("it has stopped without a snapshot, because a query or a command does not return")
 }
 
-fn random() -> Result<u64, Error> {
+pub(super) fn random() -> Result<u64, Error> {
     let random = generate(&SystemRandom::new()).map_err(|_| Error::failed("no random numbers"))?;
     Ok(u64::from_le_bytes(random.expose()))
 }
 
-async fn serve<S: State>(
+fn start<S: State>(
     config: &Config,
-    Channels { started, lanes, reports }: Channels,
-    states: impl FnOnce(Surroundings<'_>) -> Made<S>,
-) -> Result<(), Error> {
-    let (random, progress, stirred) = (random()?, Arc::new(Notify::new()), Rc::new(Notify::new()));
-    let directory = config.data_directory();
-    let opened = directory.open(S::IS_ON_DISK, config.origin(), random)?;
-    let woken = Rc::clone(&stirred);
-    let (feed, ended) = (Arc::clone(&lanes.feed), Arc::clone(&progress));
-    let bridge = Rc::new(Bridge::new(config.version, feed, random, move || woken.notify_one()));
-    let workers = Workers::new(move |job| {
-        let ended = Arc::clone(&ended);
-        spawn_blocking(move || {
-            job();
-            ended.notify_one();
-        });
-    });
-    let workers = workers.with_slice(APPLY_SLICE);
-    let (states, held, gives_digests) =
-        states(Surroundings { opened: &opened, random, bridge: Rc::clone(&bridge), workers })?;
-    let Opened { wal, recovered, disk, store, origin, final_id, runs } = opened;
+    ending: &Ending,
+    states: impl FnOnce(Surroundings, &Seat) -> Made<S>,
+) -> Result<(Rc<Service<S>>, crate::Running), Error> {
+    let (random, (worked, ended_jobs)) = (random()?, mpsc::unbounded_channel());
+    let Opened { wal, recovered, disk, store, origin, final_id, runs } =
+        config.data_directory().open(S::IS_ON_DISK, config.origin(), random)?;
     let (lineage, log_end) = (config.lineage(origin, S::IS_ON_DISK), wal.durable().0);
+    let found = Surroundings { store, disk, lineage, random, version: config.version, worked };
+    let seat = found.seat(GROUP, ending, String::new());
+    let (states, held, gives_digests) = states(found, &seat)?;
     let options = config.node_options(random, lineage, final_id);
-    let (node, mut running) =
+    let (node, running) =
         Node::start(options, wal, &recovered, states, config.bind()?).map_err(Error::failed)?;
-    drop((recovered, disk, store));
     let local = &node.0.local;
     local
         .with_replica(GROUP, |it| it.state().check_start(it.group()))
@@ -214,96 +203,59 @@ async fn serve<S: State>(
         .map_err(Error::failed)?;
     config.joined_addresses().for_each(|(member, address)| node.set_address(member, address));
     let agreement = Agreement::new(config, lineage, random, gives_digests);
-    let service =
-        Rc::new(Service::new(node.clone(), config, (bridge, stirred), agreement, reports));
+    let service = Rc::new(Service::new(node.clone(), config, &seat, agreement));
     service.follow_identity()?;
     service.listen();
+    service.learn(&service.applied_members());
+    service.publish();
     spawn_local(node.start_data_loss_detection(runs, log_end));
-    spawn_local(resume_after_jobs(node.clone(), progress));
-    spawn_local(serve_lanes(Rc::clone(&service), Arc::clone(&lanes), random));
-    // Unblock `Member::start`, which waits for this signal.
-    let _ = started.send(());
+    spawn_local(resume_after_jobs(node, ended_jobs));
+    spawn_local(Rc::clone(&service).serve_lanes(random));
+    Ok((service, running))
+}
+
+async fn serve<S: State>(
+    config: &Config,
+    (service, mut running): (&Rc<Service<S>>, crate::Running),
+    stop: &Notify,
+    beside: impl AsyncFnOnce(&Rc<Service<S>>) -> Failure,
+) -> Result<(), Error> {
+    let (node, directory) = (&service.node, config.data_directory());
+    let failed = |failure| match failure {
+        Failure::Diverged(why) => Err(directory.mark_diverged(&why)),
+        Failure::Other(error) => Err(error),
+    };
     let result = tokio::select! {
+        biased;
         ended = &mut running => return ended.map_err(Error::failed),
         by = node.contradicted() => Err(Error::failed(format!(
             "member {by} knows of data that this member has forgotten, so its directory is an old copy or was \
              initialized again, or member {by} is left over from an earlier cluster; replace the outdated member \
              by one with a new id"
         ))),
-        error = service.keep_up(&directory) => Err(error),
-        () = service.tidy_table() => Ok(()),
-        () = service.keep_agreement() => Ok(()),
-        () = service.keep_time() => Ok(()),
-        () = service.keep_best_leader() => Ok(()),
-        () = lanes.stop.notified() => Ok(()),
+        failure = service.keep_all_up() => failed(failure),
+        failure = beside(service) => failed(failure),
+        () = stop.notified() => Ok(()),
     };
     if let Err(error) = &result {
         tracing::error!(%error, "this member stops");
     }
-    lanes.close();
+    service.lanes.close();
+    service.hosted.borrow().values().for_each(|it| it.lanes.close());
     node.hand_over().await;
     let turn = service.recall_machine().await;
+    // The last snapshots of thousands of groups would take longer than replaying their log.
+    for hosted in service.hosted.borrow().values() {
+        hosted.with_replica(|it| it.state().place().give_up());
+    }
     node.stop().await;
     running.await.map_err(Error::failed)?;
     turn.ok_or_else(stuck).and(result)
 }
 
-async fn resume_after_jobs<S: State>(node: Node<S>, progress: Arc<Notify>) {
-    loop {
-        progress.notified().await;
-        node.0.local.change_host(|host| host.repeat_pending(GROUP));
+async fn resume_after_jobs<S: State>(node: Node<S>, mut ended: mpsc::UnboundedReceiver<GroupId>) {
+    while let Some(group) = ended.recv().await {
+        node.0.local.change_host(|host| host.repeat_pending(group));
         node.0.local.wake_driver();
     }
-}
-
-/// Serves all calls, after waiting until data-loss detection has cleared this member. Each lane has
-/// its own task, which keeps running after a request to stop, so that calls in flight can complete
-/// during the leadership transfer.
-async fn serve_lanes<S: State>(service: Rc<Service<S>>, lanes: Arc<Lanes>, caller: u64) {
-    service.node.cleared().await;
-    for kind in Kind::ALL {
-        let (service, lanes) = (Rc::clone(&service), Arc::clone(&lanes));
-        spawn_local(async move { service.serve_reads(&lanes.reads.1[kind as usize], kind).await });
-    }
-    spawn_local({
-        let (service, lanes) = (Rc::clone(&service), Arc::clone(&lanes));
-        async move { service.serve_commands(&lanes.commands.1, caller).await }
-    });
-    let mut jobs = VecDeque::new();
-    loop {
-        lanes.jobs.1.take(&mut jobs);
-        for job in jobs.drain(..) {
-            spawn_local(carry_out(Rc::clone(&service), job.work));
-        }
-        lanes.jobs.1.filled(1).await;
-    }
-}
-
-async fn carry_out<S: State>(service: Rc<Service<S>>, job: Job) {
-    match job {
-        Job::Change(change, mut reply) => {
-            reply.is_in_doubt = true;
-            let result = match change {
-                Change::Admit { id, address, votes } => {
-                    service.admit(id, address.as_deref(), votes).await
-                }
-                Change::Demote(id) => service.demote(id).await,
-                Change::Remove(id) => service.remove(id).await,
-                Change::Cancel(id) => service.cancel_change(id).await,
-                Change::Transfer(id) => service.transfer(id).await,
-                Change::Recover => service.recover_alone().await,
-            };
-            answer(&service, reply, result);
-        }
-        Job::Membership(reply) => answer(&service, reply, service.membership().await),
-        Job::Snapshot(reply) => answer(&service, reply, service.take_snapshot().await),
-        Job::Backup(path, reply) => answer(&service, reply, service.backup(path).await),
-    }
-}
-
-/// Publishes a new report and then answers a call, so that the caller sees the call's effect in the
-/// report as far as this member knows it.
-fn answer<S: State, T>(service: &Service<S>, mut reply: Reply<T>, result: Result<T, Error>) {
-    service.publish();
-    reply.send(result);
 }

@@ -4,6 +4,7 @@
 //! the application can therefore add a variant, or a field with `#[serde(default)]`, and still read
 //! older commands and snapshots. `examples/counter.rs` and `examples/locks.rs` are complete programs.
 
+use super::machines::MachineKind;
 use super::vetting::Dialect;
 use super::{Config, Error, Pending, Watcher};
 pub use ringleader_replica::embed::typed::{
@@ -12,9 +13,11 @@ pub use ringleader_replica::embed::typed::{
 use ringleader_replica::embed::typed::{are_equal, decode_output, restate};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::any::TypeId;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::Deref;
+use std::sync::Arc;
 
 /// A running member with a state machine of type `M`. It dereferences to the [untyped
 /// member](super::Member), which provides the calls for reports, membership, backups and stopping.
@@ -80,9 +83,32 @@ impl<M: DiskStateMachine> Types<M> for OnDisk {
 }
 
 /// Adds the functions that read commands of type `C` to the settings.
-fn speaking<C: Serialize + DeserializeOwned>(mut config: Config) -> Config {
-    config.dialect = Some(Dialect { restate: restate::<C>, are_equal: are_equal::<C> });
+pub(super) fn speaking<C: Serialize + DeserializeOwned>(mut config: Config) -> Config {
+    config.dialect = Some(dialect::<C>());
     config
+}
+
+fn dialect<C: Serialize + DeserializeOwned>() -> Dialect {
+    Dialect { restate: restate::<C>, are_equal: are_equal::<C> }
+}
+
+impl Config {
+    /// Makes these the settings of a [`Host`](super::Host), whose groups may have the type `M`. Call
+    /// this once for each type. `name` is stored with each such group, so it must never change.
+    /// `new` returns the state of a new group, which must be the same on every host.
+    pub fn kind<M: StateMachine>(
+        mut self,
+        name: impl Into<String>,
+        new: impl Fn() -> M + Send + Sync + 'static,
+    ) -> Self {
+        self.kinds.push(MachineKind {
+            name: name.into(),
+            type_id: TypeId::of::<M>(),
+            dialect: dialect::<M::Command>(),
+            make: Arc::new(move || Box::new(Encoded(new()))),
+        });
+        self
+    }
 }
 
 impl<M: StateMachine> Member<M> {
@@ -119,7 +145,7 @@ impl<M: DiskStateMachine> Member<M, OnDisk> {
 }
 
 impl<M, K> Member<M, K> {
-    fn of(untyped: super::Member) -> Self {
+    pub(super) fn of(untyped: super::Member) -> Self {
         Self { untyped, types: PhantomData }
     }
 

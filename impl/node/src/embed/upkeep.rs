@@ -5,32 +5,28 @@
 //! the log, because it must know the leader's address and slot before it accepts any entry. Every
 //! member therefore also sends its table directly to all the others.
 
-use super::agreement::{FINAL_ID_SERVICE, NOTE_SERVICE};
-use super::changes::{ADD, CHANGE_SERVICE, DEMOTE, Setback};
-use super::directory::Directory;
+use super::changes::{ADD, DEMOTE, Setback};
 use super::error::Error;
-use super::leading::FITNESS_SERVICE;
-use super::reads::QUERY_SERVICE;
 use super::report::has_applied_own_term;
 use super::service::{Service, State};
-use super::vetting::{VETTING_SERVICE, restate_all};
 use crate::input::Input;
+use crate::limits::CALL_TIMEOUT;
 use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
 use ringleader_protocols::host::member_table::{MemberTable, Standing};
 use ringleader_replica::Replica;
-use ringleader_replica::embed::{GROUP, Members};
+use ringleader_replica::embed::Members;
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// The service for one-way messages with the sender's [`Members`], until the cluster has a member
 /// table. `TABLE_SERVICE` is used after that.
-const ADDRESS_SERVICE: u8 = 1;
-const TABLE_SERVICE: u8 = 2;
+pub(super) const ADDRESS_SERVICE: u8 = 1;
+pub(super) const TABLE_SERVICE: u8 = 2;
 
 /// The service that makes a member trim its log, so that the slots of former members can be reused.
 /// A request holds a peer list version and a log index. The member takes a snapshot unless it has
@@ -44,12 +40,12 @@ pub(super) const FENCE_SERVICE: u8 = 4;
 /// The service for one-way messages that tell the leader the sender's applied index. Raft reports
 /// only what a follower's log holds, which does not show whether a snapshot is still being
 /// restored.
-const APPLIED_SERVICE: u8 = 5;
+pub(super) const APPLIED_SERVICE: u8 = 5;
 
 /// The service for one-way messages with the id and the new address of a member that has moved
 /// since it was added. The sender is a third member that can reach it, because two members that
 /// moved at the same time cannot tell each other.
-const MOVED_SERVICE: u8 = 6;
+pub(super) const MOVED_SERVICE: u8 = 6;
 
 /// How long a member waits before it obeys an exclusion notice from a sender that it does not know
 /// as a member. After a restart, the member cannot apply its log until there has been an election,
@@ -64,79 +60,52 @@ const SPREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// needs every member to answer, so it is done early, before a dead member has to be replaced.
 const FREE_SLOTS_MIN: u32 = 8;
 
-impl<S: State> Service<S> {
-    /// Registers the handlers for calls and messages from the other members. Must be called before
-    /// the node's tasks first run.
-    pub(super) fn listen(self: &Rc<Self>) {
-        let service = Rc::clone(self);
-        let gate = move |from, is_write, request| service.pass(from, is_write, request);
-        self.node.0.local.gate.replace(Some(Rc::new(gate)));
-        if let Some(dialect) = self.dialect {
-            self.node.serve(VETTING_SERVICE, move |_, it| Box::pin(restate_all(dialect, it)));
-        }
-        let service = Rc::clone(self);
-        self.node.listen(FITNESS_SERVICE, move |from, it| service.rivals.on_message(from, &it));
-        let service = Rc::clone(self);
-        self.node.serve(CHANGE_SERVICE, move |from, request| {
-            let service = Rc::clone(&service);
-            Box::pin(async move { service.serve_change(from, request).await })
-        });
-        let service = Rc::clone(self);
-        self.node.serve(LOG_SERVICE, move |_, request| {
-            let service = Rc::clone(&service);
-            Box::pin(async move {
-                service.serve_log_start(&request).await.0.to_le_bytes().to_vec().into()
-            })
-        });
-        let service = Rc::clone(self);
-        self.node.serve(QUERY_SERVICE, move |from, request| {
-            let service = Rc::clone(&service);
-            Box::pin(async move { service.serve_queries(from, request).await })
-        });
-        let service = Rc::clone(self);
-        self.node.listen(NOTE_SERVICE, move |from, message| service.on_note(from, &message));
-        let service = Rc::clone(self);
-        self.node.listen(FINAL_ID_SERVICE, move |_, message| service.on_final_id(&message));
-        for number in [ADDRESS_SERVICE, TABLE_SERVICE] {
-            let decode =
-                if number == TABLE_SERVICE { Members::decode_with_table } else { Members::decode };
-            let service = Rc::clone(self);
-            self.node.listen(number, move |_, message| {
-                service.learn(&decode(&message).unwrap_or_default());
-            });
-        }
-        let service = Rc::clone(self);
-        self.node.listen(APPLIED_SERVICE, move |from, message| {
-            let applied = message[..].try_into().map_or(0, u64::from_le_bytes);
-            service.applied_by.borrow_mut().insert(from, applied);
-        });
-        let service = Rc::clone(self);
-        self.node.listen(FENCE_SERVICE, move |from, _| service.on_notice(from));
-        let service = Rc::clone(self);
-        self.node.listen(MOVED_SERVICE, move |_, message| {
-            if let Some((id, address)) = message.split_first_chunk()
-                && let (node, Ok(address)) =
-                    (NodeId(u64::from_le_bytes(*id)), str::from_utf8(address))
-                && !service.node.is_reachable(node)
-                && !service.offered.borrow().has_left(node)
-            {
-                service.node.set_address(node, address.to_owned());
+/// Why a member must stop.
+pub(super) enum Failure {
+    /// Its state differs from that of a majority.
+    Diverged(String),
+    Other(Error),
+}
+
+impl Failure {
+    /// Names the hosted group that has failed.
+    pub(super) fn of(self, label: &str) -> Self {
+        match self {
+            Self::Diverged(why) => Self::Diverged(format!("{label}: {why}")),
+            Self::Other(Error::Failed(why)) => {
+                Self::Other(Error::Failed(format!("{label}: {why}")))
             }
-        });
-        let service = Rc::clone(self);
-        self.node.on_change(move |_| {
-            service.publish();
-            service.changed.notify_one();
-            service.stirred.notify_one();
-        });
-        self.learn(&self.applied_members());
-        self.publish();
+            other @ Self::Other(_) => other,
+        }
+    }
+}
+
+impl<S: State> Service<S> {
+    /// Runs all periodic tasks until this member must stop, and returns the reason.
+    pub(super) async fn keep_all_up(&self) -> Failure {
+        tokio::select! {
+            failure = self.keep_up() => failure,
+            never = self.tidy_table() => match never {},
+            never = self.keep_agreement() => match never {},
+            never = self.keep_time() => match never {},
+            never = self.keep_best_leader() => match never {},
+        }
+    }
+
+    pub(super) fn on_moved(&self, message: &[u8]) {
+        if let Some((id, address)) = message.split_first_chunk()
+            && let (node, Ok(address)) = (NodeId(u64::from_le_bytes(*id)), str::from_utf8(address))
+            && !self.node.is_reachable(node)
+            && !self.offered.borrow().has_left(node)
+        {
+            self.node.set_address(node, address.to_owned());
+        }
     }
 
     /// Handles a notice that a recovery has excluded this member. A notice from a removed member is
     /// ignored: such a member may have missed its own removal and run a recovery, and must not be
     /// able to stop the real cluster.
-    fn on_notice(&self, from: NodeId) {
+    pub(super) fn on_notice(&self, from: NodeId) {
         let members = self.applied_members();
         let votes = |slot| self.with_replica(|it| it.group().voters().contains(slot)) == Some(true);
         let delay = match members.member(from) {
@@ -159,7 +128,7 @@ impl<S: State> Service<S> {
         if version(members) < known {
             return;
         }
-        for (node, address) in members.added() {
+        for (node, address) in members.added().into_iter().filter(|_| !self.is_hosted()) {
             // A member whose id is 64 or higher may have moved and announced its new address.
             // Replace that address only if the table has corrected it and the member is
             // unreachable.
@@ -174,7 +143,7 @@ impl<S: State> Service<S> {
         if let Some(table) = members.table().filter(|_| version(members) > known) {
             self.node.fence_nodes(table.lost(), FENCE_SERVICE);
             self.offered.replace(members.clone());
-            self.changed.notify_one();
+            self.note_change();
         }
     }
 
@@ -189,25 +158,25 @@ impl<S: State> Service<S> {
     }
 
     /// Runs the periodic upkeep until this member must stop, and returns the reason.
-    pub(super) async fn keep_up(&self, directory: &Directory<'_>) -> Error {
+    async fn keep_up(&self) -> Failure {
         let mut last_spread = (Instant::now() - SPREAD_INTERVAL, None);
         let (mut last_told, mut snapshot_failures) = (None, 0);
         loop {
             if let Some((by, _)) = self.given_up_by.get().filter(|it| it.1 <= Instant::now()) {
-                return Error::failed(format!(
+                return Failure::Other(Error::failed(format!(
                     "member {by} says that the cluster was recovered without this member; its data is kept"
-                ));
+                )));
             }
             if self.with_replica(Replica::is_halted) == Some(true) {
-                return Error::failed(
+                return Failure::Other(Error::failed(
                     "an invariant of Raft is broken; the data directory holds a crash dump",
-                );
+                ));
             }
             if let Err(error) = self.follow_identity() {
-                return error;
+                return Failure::Other(error);
             }
             if let Err(why) = self.check_digests() {
-                return directory.mark_diverged(&why);
+                return Failure::Diverged(why);
             }
             if let (count, Some(error)) = self.bridge.snapshot_failures()
                 && std::mem::replace(&mut snapshot_failures, count) < count
@@ -222,18 +191,19 @@ impl<S: State> Service<S> {
                 || last_spread.1 != version
                 || self.has_silent_learner()
             {
-                last_spread = (Instant::now(), version);
                 self.send_note(true);
-                self.spread();
+                self.spread(last_spread.1 != version);
+                last_spread = (Instant::now(), version);
                 last_told = None;
             }
             let applied =
-                self.node.leader(GROUP).zip(self.with_replica(|it| it.status().applied.0));
+                self.node.leader(self.group).zip(self.with_replica(|it| it.status().applied.0));
             if let Some((leader, index)) = applied.filter(|_| applied != last_told) {
-                self.node.send(leader, APPLIED_SERVICE, index.to_le_bytes().to_vec().into());
+                self.send(leader, APPLIED_SERVICE, index.to_le_bytes().to_vec().into());
                 last_told = applied;
             }
-            let _ = timeout(REPORT_INTERVAL, self.next_change()).await;
+            let _ = timeout(self.eased(REPORT_INTERVAL), self.next_change()).await;
+            self.awake().await;
         }
     }
 
@@ -253,15 +223,21 @@ impl<S: State> Service<S> {
         let members = self.applied_members();
         self.learn(&members);
         let Some(peers) = self.offered.borrow().table().map(MemberTable::peer_list) else { return };
-        let held = self.node.with_host(|host| host.peer_list(GROUP).map(|it| it.version)).flatten();
-        if held < Some(peers.version) {
-            let is_listed = peers.on_node(self.node.id()).is_some();
-            if let Err(refusal) = self.node.assign(GROUP, peers, is_listed).await {
-                tracing::debug!(%refusal, "ignored a member table");
-            }
+        let held =
+            self.node.with_host(|host| host.peer_list(self.group).map(|it| it.version)).flatten();
+        // A founder of a hosted group never starts empty, or all founders might.
+        let creates =
+            peers.on_node(self.node.id()).is_some_and(|it| !self.is_hosted() || it.serial > 1);
+        if held < Some(peers.version)
+            && let Err(refusal) = self.node.assign(self.group, peers, creates).await
+        {
+            tracing::debug!(%refusal, "ignored a member table");
         }
-        self.tell(Input::Learners { group: GROUP, learners: self.applied_members().learners() })
-            .await;
+        let learners = self.applied_members().learners();
+        let had_some = self.with_replica(|it| it.group().lasting_learners().size() > 0);
+        if !learners.is_empty() || had_some == Some(true) {
+            self.tell(Input::Learners { group: self.group, learners }).await;
+        }
     }
 
     /// Returns whether a member has applied everything up to the start of this leader's log, so
@@ -284,7 +260,9 @@ impl<S: State> Service<S> {
         self.with_replica(has_one) == Some(true)
     }
 
-    fn spread(&self) {
+    /// Sends the member table to the other members. A hosted group sends a new table to all hosts,
+    /// so that one which has left learns of that.
+    fn spread(&self, is_new: bool) {
         let (offered, members) = (self.offered.borrow().clone(), self.applied_members());
         self.applied_by.borrow_mut().retain(|&node, _| members.member(node).is_some());
         let (service, message) = match offered.table() {
@@ -292,6 +270,13 @@ impl<S: State> Service<S> {
             None if members.addresses.is_empty() => return,
             None => (ADDRESS_SERVICE, Bytes::from(members.encode())),
         };
+        if self.is_hosted() {
+            let receivers = if is_new { self.node.peers() } else { self.others() };
+            for peer in receivers.into_iter().filter(|_| members.table().is_some()) {
+                self.send(peer, service, message.clone());
+            }
+            return;
+        }
         let reached = offered.added().into_iter().filter(|it| self.node.is_reachable(it.0));
         let moved = reached.filter_map(|(node, first)| {
             let address = self.node.address(node).filter(|it| *it != first)?;
@@ -312,12 +297,12 @@ impl<S: State> Service<S> {
 
     /// While this member is the leader, completes the pending changes whose callers have gone away,
     /// and releases slots before they run out.
-    pub(super) async fn tidy_table(&self) {
+    async fn tidy_table(&self) -> Infallible {
         loop {
-            sleep(SPREAD_INTERVAL).await;
+            self.pause(SPREAD_INTERVAL).await;
             let members = self.applied_members();
             let Some(table) =
-                members.table().filter(|_| self.node.leader(GROUP) == Some(self.node.id()))
+                members.table().filter(|_| self.node.leader(self.group) == Some(self.node.id()))
             else {
                 continue;
             };
@@ -363,7 +348,7 @@ impl<S: State> Service<S> {
         }
         let mut starts = BTreeMap::new();
         for node in nodes() {
-            let answer = self.node.call(node, LOG_SERVICE, request.clone()).await.ok();
+            let answer = self.ask(node, (LOG_SERVICE, request.clone()), CALL_TIMEOUT).await.ok();
             let start =
                 answer.and_then(|it| it[..].try_into().ok()).ok_or_else(|| waits_for(node))?;
             starts.insert(node, LogIndex(u64::from_le_bytes(start)));
@@ -375,15 +360,16 @@ impl<S: State> Service<S> {
     }
 
     /// Serves a call of [`LOG_SERVICE`].
-    async fn serve_log_start(&self, request: &[u8]) -> LogIndex {
+    pub(super) async fn serve_log_start(&self, request: &[u8]) -> LogIndex {
         let (&[version, index], []) = request.as_chunks::<8>() else { return LogIndex::ZERO };
         let (version, index) = (u64::from_le_bytes(version), LogIndex(u64::from_le_bytes(index)));
         if self.with_replica(|it| it.checkpointed() < index && index <= it.state().applied())
             == Some(true)
         {
-            self.tell(Input::Checkpoint(GROUP)).await;
+            self.tell(Input::Checkpoint(self.group)).await;
         }
-        let held = self.node.with_host(|host| host.peer_list(GROUP).map(|it| it.version)).flatten();
+        let held =
+            self.node.with_host(|host| host.peer_list(self.group).map(|it| it.version)).flatten();
         self.with_replica(Replica::durable_start)
             .filter(|_| held >= Some(version))
             .unwrap_or_default()

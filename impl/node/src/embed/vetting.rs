@@ -45,7 +45,8 @@ impl<S: State> Service<S> {
     /// know the versions, or while the members of a lower version that it cannot reach are enough
     /// to block a majority.
     fn older_members(&self) -> Option<BTreeMap<u64, NodeId>> {
-        let (own, report) = (self.agreement.version, self.reports.borrow());
+        let versions = self.versions();
+        let (own, report) = (self.agreement.version, versions.borrow());
         // This member knows all that was announced before its own announcement.
         report.members.get(&report.id).filter(|it| it.version == own)?;
         let older = || report.members.iter().filter(|it| it.1.version < own);
@@ -99,9 +100,8 @@ impl<S: State> Service<S> {
             Items::push(&mut request, &[&command.work.bytes]);
         }
         let request = Bytes::from(request);
-        let call =
-            self.node.0.services.call_once(member, VETTING_SERVICE, request.clone(), CALL_TIMEOUT);
-        let answer = match call.await {
+        let answer = match self.ask(member, (VETTING_SERVICE, request.clone()), CALL_TIMEOUT).await
+        {
             Ok(answer) => answer,
             // Release 3d75ac93 lacks this service, and so does a machine on bytes.
             Err(CallError::NotSent) if self.node.answers(member) => return commands.len(),

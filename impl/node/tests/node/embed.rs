@@ -2,6 +2,7 @@
 
 mod cluster;
 mod encoding;
+mod groups;
 mod guide;
 mod identity;
 mod large_state;

@@ -5,7 +5,7 @@ use super::bookkeeping::{Bookkeeping, Ran};
 use super::context::Context;
 use super::keeper::{Keeper, Place};
 use super::machine::{
-    Apply, Batch, BoxError, DiskStateMachine, Records, StateMachine, attempted, guarded,
+    Apply, Batch, BoxError, DiskStateMachine, Frozen, Records, StateMachine, attempted, guarded,
 };
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::Group;
@@ -44,6 +44,18 @@ pub trait Application: Send + 'static {
 /// A [`StateMachine`] as an [`Application`].
 pub struct InMemory<M>(pub M);
 
+impl<M: StateMachine> InMemory<M> {
+    /// Returns a function that yields a snapshot of the present state, and needs no machine.
+    pub(super) fn freeze(&self) -> Result<Frozen, StateError> {
+        guarded("snapshot", || {
+            self.0.freeze().unwrap_or_else(|| {
+                let snapshot = self.0.snapshot();
+                Box::new(|| snapshot)
+            })
+        })
+    }
+}
+
 impl<M: StateMachine> Application for InMemory<M> {
     fn apply(&mut self, batch: Batch<'_>) -> Result<(), StateError> {
         attempted("apply", || batch.run(|cx, command| Ok(self.0.apply(cx, command)?))).map(drop)
@@ -66,8 +78,8 @@ impl<M: StateMachine> Application for InMemory<M> {
     }
 
     fn records(&self) -> Result<(Option<u64>, Records), StateError> {
-        let snapshot = guarded("snapshot", || self.0.snapshot())?;
-        Ok((None, Box::new(std::iter::once(Ok(snapshot)))))
+        let frozen = self.freeze()?;
+        Ok((None, Box::new(std::iter::once_with(|| Ok(frozen())))))
     }
 
     fn as_any(&self) -> &dyn Any {
@@ -122,10 +134,14 @@ pub(super) fn advance<A: Application + ?Sized, T: Send + 'static>(
 ) -> Result<bool, StateError> {
     // Begin no entry while the machine is wanted, so that a member which stops can take a snapshot.
     if keeper.is_free() || (keeper.is_home() && bookkeeping.is_within_batch()) {
-        let Some(run) = bookkeeping.next_run(entry, request, more)? else { return Ok(true) };
+        let Some(mut run) = bookkeeping.next_run(entry, request)? else { return Ok(true) };
         keeper.admit_visits();
         if keeper.is_free() {
             let slice = keeper.workers.slice;
+            // Without a clock for the job, the driver decides where a batch is split.
+            if slice.is_none() {
+                run.count = 1 + run.rest().skip(1).take_while(|_| more()).count();
+            }
             keeper.send(run.errand(), move |machine| run.on(machine, slice).map(done));
         }
     }

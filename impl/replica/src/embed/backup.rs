@@ -10,6 +10,7 @@ use super::bookkeeping::{Bookkeeping, Kind, Limits, Timeline, failed};
 use super::bridge::Bridge;
 use super::encoding::{FOURTH_VERSION, Reader, THIRD_VERSION, Writer, later_version};
 use super::machine::{DiskStateMachine, Records, attempted};
+use super::members::Members;
 use super::on_disk::{restore_all, sync};
 use crate::action::LogRecord;
 use crate::state::StateError;
@@ -35,6 +36,21 @@ pub struct Header {
     pub required: u64,
     /// The time, the timers and the version of the state.
     pub timeline: Timeline,
+}
+
+impl Header {
+    /// Writes the first state of a group into an empty view, as the result of entry 1. `rest` is the
+    /// snapshot of a machine in memory.
+    ///
+    /// # Errors
+    /// When the store has failed.
+    pub fn save(self, view: View, members: Members, rest: Vec<u8>) -> Result<(), StateError> {
+        let kind = if self.is_on_disk { Kind::OnDisk } else { Kind::InMemory };
+        let mut first = Bookkeeping::new(kind, view, Limits::default(), Rc::<Bridge>::default());
+        first.members = members;
+        first.begin_after(self.index, self.required, self.timeline);
+        first.save(first.head().rows(rest))
+    }
 }
 
 /// Writes a backup.
@@ -123,7 +139,11 @@ impl<R: Read> Backup<R> {
         if bytes.len() as u64 == length { Ok(bytes) } else { Err(damaged()) }
     }
 
-    fn next_record(&mut self) -> io::Result<Option<Vec<u8>>> {
+    /// Returns the next record, or `None` at the end of the backup.
+    ///
+    /// # Errors
+    /// When the input fails or is damaged.
+    pub fn next_record(&mut self) -> io::Result<Option<Vec<u8>>> {
         let prefix = self.take(8)?;
         let length = Reader(&prefix).u64().filter(|&it| it != END);
         let content = length.map(|it| self.take(it)).transpose()?;
@@ -144,30 +164,20 @@ impl<R: Read> Backup<R> {
     /// When the backup is damaged, or the store fails.
     pub fn seed(
         mut self,
-        view: View,
+        mut view: View,
         founders: ReplicaSet,
     ) -> Result<(u32, [LogRecord; 2]), StateError> {
-        let Header { is_on_disk, index, required, timeline } = std::mem::take(&mut self.header);
-        let mut last = Vec::new();
+        let (mut last, header) = (Vec::new(), std::mem::take(&mut self.header));
         while let Some(record) = self.next_record().map_err(StateError::new)? {
             last = record;
         }
-        let (kind, rest) = if is_on_disk {
-            (Kind::OnDisk, index.to_le_bytes().to_vec())
-        } else {
-            (Kind::InMemory, last)
-        };
-        let store = view.store().clone();
-        let mut bookkeeping =
-            Bookkeeping::new(kind, view, Limits::default(), Rc::<Bridge>::default());
-        bookkeeping.members.voters = founders;
-        bookkeeping.begin_after(index, required, timeline);
-        store.blocking(|| {
-            bookkeeping.save(bookkeeping.head().rows(rest))?;
-            bookkeeping.view.checkpoint().map_err(failed)
-        })?;
+        let rest = if header.is_on_disk { header.index.to_le_bytes().to_vec() } else { last };
+        let mut members = Members::default();
+        members.voters = founders;
+        header.save(view.clone(), members, rest)?;
+        view.store().clone().blocking(|| view.checkpoint()).map_err(failed)?;
         let mark = SnapshotMark {
-            end: LogEnd { term: Term(1), index: bookkeeping.applied },
+            end: LogEnd { term: Term(1), index: LogIndex(1) },
             members_index: LogIndex::ZERO,
             members: Membership { voters: founders, ..Membership::default() },
         };

@@ -67,7 +67,7 @@ impl<A: ?Sized> Place<A> {
         self.0.is_wanted.set(is_wanted);
     }
 
-    /// Makes a member that stops do without its machine, which is stuck.
+    /// Makes a member that stops do without its machine, and so without a last snapshot.
     pub fn give_up(&self) {
         self.0.is_given_up.set(true);
     }
@@ -128,6 +128,10 @@ impl<A: Send + ?Sized + 'static, T: Send + 'static> Keeper<A, T> {
         self.is_home() && !self.place.0.is_wanted.get()
     }
 
+    pub(super) fn is_given_up(&self) -> bool {
+        self.place.0.is_given_up.get()
+    }
+
     pub(super) fn is_storing(&self) -> bool {
         matches!(self.place.trip(), Some((_, Errand::Storage)))
     }
@@ -167,7 +171,7 @@ impl<A: Send + ?Sized + 'static, T: Send + 'static> Keeper<A, T> {
     /// set, blocks until the job ends.
     pub(super) fn take_back(&mut self, waits: bool) -> Result<Option<T>, StateError> {
         let Some(running) = &self.away else { return Ok(None) };
-        let waits = waits && !self.place.0.is_given_up.get();
+        let waits = waits && !self.is_given_up();
         let ended = if waits { running.wait().map(Some) } else { running.poll() };
         let Some((machine, result)) = ended? else { return Ok(None) };
         self.place.put_back(machine);

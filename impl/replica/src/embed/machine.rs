@@ -15,7 +15,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// The methods run one at a time, and never on the thread that sends heartbeats. They may take any
 /// time, but this member's commands and queries wait meanwhile.
-pub trait StateMachine: Send + 'static {
+pub trait StateMachine: Any + Send + 'static {
     /// Changes the state and returns the answer for the caller.
     ///
     /// Every member applies the same commands in the same order, and applies them again after a
@@ -51,6 +51,13 @@ pub trait StateMachine: Send + 'static {
     /// parts. If this method panics, the member keeps its log and tries again later.
     fn snapshot(&self) -> Vec<u8>;
 
+    /// Returns a function that encodes the state as it is now, like [`StateMachine::snapshot`]. The
+    /// function runs while further commands are applied, so implement this if the state is large
+    /// and can be frozen cheaply.
+    fn freeze(&self) -> Option<Frozen> {
+        None
+    }
+
     /// Replaces the whole state with a snapshot that [`StateMachine::snapshot`] returned on this
     /// member or another.
     ///
@@ -59,6 +66,9 @@ pub trait StateMachine: Send + 'static {
     /// member then stops.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError>;
 }
+
+/// A function that encodes an earlier state. See [`StateMachine::freeze`].
+pub type Frozen = Box<dyn FnOnce() -> Vec<u8> + Send>;
 
 /// An error that stops only the member whose `apply` returns it. The command stays in the log, and
 /// is applied again when the member next starts. Do not return it for a command that is merely

@@ -118,6 +118,13 @@ fn explain(refusal: EditRefusal) -> &'static str {
 }
 
 impl Members {
+    /// Returns the members of a new group that starts with this table.
+    #[must_use]
+    pub fn of(table: MemberTable) -> Self {
+        let voters = table.peer_list().membership().voters;
+        Self { voters, table: Some((table, BTreeMap::new())), ..Self::default() }
+    }
+
     /// Returns the member table, if the cluster has one.
     #[must_use]
     pub fn table(&self) -> Option<&MemberTable> {

@@ -57,7 +57,7 @@ pub use feed::{Feed, Watched};
 pub use identity::{Lineage, Origin};
 pub use keeper::{Errand, Place};
 pub use machine::guarded;
-pub use machine::{Batch, BoxError, DiskStateMachine, Halt, Records, StateMachine};
+pub use machine::{Batch, BoxError, DiskStateMachine, Frozen, Halt, Records, StateMachine};
 pub use members::{Amendment, Members, NEEDS_TABLE, NO_FREE_SLOT, OUTDATED, TableEdit};
 pub use on_disk::OnDisk;
 pub use replay::Replay;
@@ -69,7 +69,7 @@ use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_protocols::host::GroupId;
 
-/// The only Raft group of an embedded cluster. A member's replica id equals its node id.
+/// The Raft group with which an embedded cluster is founded. A founder's slot in it equals its id.
 pub const GROUP: GroupId = GroupId(0);
 
 /// Returns the Raft settings that the server uses, with one tick per microsecond. Leader leases are

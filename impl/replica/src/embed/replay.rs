@@ -35,7 +35,7 @@ impl<M: StateMachine> Replay<M> {
     /// Applies the next entry, and returns its response.
     pub fn apply(&mut self, request: &Command) -> Result<Command, StateError> {
         let entry = self.bookkeeping.applied.next();
-        while let Some(run) = self.bookkeeping.next_run(entry, request, &mut || true)? {
+        while let Some(run) = self.bookkeeping.next_run(entry, request)? {
             self.bookkeeping.absorb(run.on(&mut self.machine, None)?);
         }
         self.bookkeeping.apply(entry, request)

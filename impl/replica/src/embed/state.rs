@@ -2,18 +2,18 @@
 //! as part of the image of the library's own state (the `Bookkeeping`).
 
 use super::application::{Application, EmbeddedState, InMemory, advance};
-use super::bookkeeping::{Bookkeeping, Kind, Limits, Ran, failed};
+use super::bookkeeping::{Bookkeeping, Head, Image, Kind, Limits, Ran, failed};
 use super::bridge::Bridge;
 use super::encoding::Request;
 use super::keeper::{Errand, Keeper, Place};
-use super::machine::{StateMachine, attempted, guarded};
-use super::workers::Workers;
-use crate::host::States;
+use super::machine::{Frozen, StateMachine, attempted, guarded};
+use super::workers::{Running, Workers};
+use crate::host::{Opener, States};
 use crate::state::{ReplicatedState, SentState, Staging, StateError};
 use ringleader_core::group::Membership;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine;
-use ringleader_storage::engine::{Change, Engine};
+use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{Store, View, ViewSnapshot};
 use ringleader_wire::Command;
 use std::cell::Cell;
@@ -22,9 +22,25 @@ use std::rc::Rc;
 /// The result of an errand.
 enum Done {
     Ran(Ran),
-    /// The rows of an image, unless the machine's `snapshot` has panicked.
-    Saved(Result<Vec<Change>, StateError>),
+    /// The two parts of an image.
+    Frozen(Head, Result<Frozen, StateError>),
     Restored,
+}
+
+/// An image, unless the machine has failed to produce its snapshot.
+type Encoded = Result<Image, StateError>;
+
+fn encode(head: Head, frozen: Result<Frozen, StateError>) -> Encoded {
+    Ok(head.rows(guarded("snapshot", frozen?)?))
+}
+
+/// Returns the work that restores a machine from a loaded image.
+fn restore<M: StateMachine>(
+    (image, start): (Vec<u8>, usize),
+) -> impl FnOnce(&mut InMemory<M>) -> Result<Done, StateError> {
+    move |machine| {
+        attempted("restore", || machine.0.restore(&image[start..])).map(|()| Done::Restored)
+    }
 }
 
 /// A [`StateMachine`] as the state of a replica.
@@ -35,9 +51,13 @@ pub struct Embedded<M> {
     /// second replica is possible because a new member with an id below 64 starts with a replica in
     /// the slot of that id, and the member table may then replace that replica.
     is_used: Rc<Cell<bool>>,
-    /// Whether a requested checkpoint is waiting for the machine to come back, or for the end of a
-    /// batch.
+    /// Whether a requested checkpoint is waiting for the machine to come back, for the end of a
+    /// batch, or for the previous image.
     owes_checkpoint: bool,
+    /// The job that completes an image, while further entries are applied.
+    encoding: Option<Running<Encoded>>,
+    /// Whether the store has installed a snapshot that has not been read to its end.
+    is_loading: bool,
 }
 
 impl<M: StateMachine> Embedded<M> {
@@ -46,19 +66,27 @@ impl<M: StateMachine> Embedded<M> {
     pub fn states(
         machine: M,
         store: Store,
-        (limits, bridge): (Limits, Rc<Bridge>),
+        settings: (Limits, Rc<Bridge>),
         workers: Workers,
     ) -> States<Self> {
+        States::Stored { store, home_groups: 1, open: Self::opener(machine, settings, workers) }
+    }
+
+    /// Returns the function that opens one group's replica with this machine.
+    pub fn opener(
+        machine: M,
+        (limits, bridge): (Limits, Rc<Bridge>),
+        workers: Workers,
+    ) -> Opener<Self> {
         let (machine, is_used) = (Place::new(Box::new(InMemory(machine))), Rc::default());
-        let open = move |_, view| {
+        Box::new(move |_, view| {
             let bookkeeping = Bookkeeping::new(Kind::InMemory, view, limits, Rc::clone(&bridge));
             Self::open(
                 Keeper::new(machine.clone(), workers.clone()),
                 bookkeeping,
                 Rc::clone(&is_used),
             )
-        };
-        States::Stored { store, home_groups: 1, open: Box::new(open) }
+        })
     }
 
     fn open(
@@ -69,10 +97,18 @@ impl<M: StateMachine> Embedded<M> {
         if is_used.get() {
             return Err(StateError::new("a second group"));
         }
-        let mut state = Self { keeper, bookkeeping, is_used, owes_checkpoint: false };
+        let (owes_checkpoint, encoding, is_loading) = Default::default();
+        let mut state =
+            Self { keeper, bookkeeping, is_used, owes_checkpoint, encoding, is_loading };
         if state.view().applied() > 0 {
-            let restore = state.load()?;
-            state.keeper.place.with(restore)?;
+            state.is_used.set(true);
+            let restore = restore(state.bookkeeping.load_now()?);
+            // The store blocks only while the host starts, when it sends no heartbeats.
+            if state.view().store().is_blocking() {
+                state.keeper.place.with(restore)?;
+            } else {
+                state.keeper.send(Errand::Storage, restore);
+            }
         }
         Ok(state)
     }
@@ -83,58 +119,41 @@ impl<M: StateMachine> Embedded<M> {
 
     /// Takes the machine back if its errand has ended. If `waits` is set, blocks until it ends.
     fn take_back(&mut self, waits: bool) -> Result<(), StateError> {
-        self.keeper.take_back(waits)?.map_or(Ok(()), |done| self.absorb(done))
-    }
-
-    fn absorb(&mut self, done: Done) -> Result<(), StateError> {
-        match done {
-            Done::Ran(ran) => self.bookkeeping.absorb(ran),
-            Done::Saved(Ok(rows)) => {
-                self.bookkeeping.save(rows)?;
-                self.view().begin_checkpoint().map_err(failed)?;
+        match self.keeper.take_back(waits)? {
+            Some(Done::Ran(ran)) => self.bookkeeping.absorb(ran),
+            Some(Done::Frozen(head, frozen)) => {
+                self.encoding = Some(self.keeper.workers.spawn(|| Ok(encode(head, frozen))));
             }
-            // The member continues with its log and its previous image.
-            Done::Saved(Err(error)) => self.bookkeeping.bridge.note_snapshot_failure(&error),
-            Done::Restored => {}
+            Some(Done::Restored) | None => {}
         }
         Ok(())
     }
 
-    /// Returns whether an image can be made. That needs the machine, and the end of a batch.
-    fn can_save(&self) -> bool {
-        self.keeper.is_home() && !self.bookkeeping.is_within_batch()
+    fn save(&mut self, image: Encoded) -> Result<(), StateError> {
+        match image {
+            Ok(image) => self.bookkeeping.save(image)?,
+            // The member continues with its log and its previous image.
+            Err(error) => self.bookkeeping.bridge.note_snapshot_failure(&error),
+        }
+        self.view().begin_checkpoint().map_err(failed)
     }
 
-    /// Returns the work that makes an image. No entry may be applied until its result is absorbed.
-    fn save(&self) -> impl FnOnce(&mut InMemory<M>) -> Result<Done, StateError> + use<M> {
-        let head = self.bookkeeping.head();
-        |machine| {
-            Ok(Done::Saved(guarded("snapshot", || machine.0.snapshot()).map(|it| head.rows(it))))
-        }
+    /// Returns whether an image can be made. That needs the machine, and the end of a batch.
+    fn can_save(&self) -> bool {
+        self.keeper.is_home() && !self.bookkeeping.is_within_batch() && self.encoding.is_none()
     }
 
     fn begin_owed_checkpoint(&mut self) -> Result<(), StateError> {
         if self.owes_checkpoint && self.can_save() {
             self.owes_checkpoint = false;
             if self.bookkeeping.has_changed() {
-                self.keeper.send(Errand::Survey, self.save());
+                let head = self.bookkeeping.head();
+                self.keeper.send(Errand::Survey, |it| Ok(Done::Frozen(head, it.freeze())));
             } else {
                 self.view().begin_checkpoint().map_err(failed)?;
             }
         }
         Ok(())
-    }
-
-    /// Loads the image in the view, and returns the work that restores the machine from it.
-    fn load(
-        &mut self,
-    ) -> Result<impl FnOnce(&mut InMemory<M>) -> Result<Done, StateError> + use<M>, StateError>
-    {
-        self.is_used.set(true);
-        let (image, start) = self.bookkeeping.load()?;
-        Ok(move |machine: &mut InMemory<M>| {
-            attempted("restore", || machine.0.restore(&image[start..])).map(|()| Done::Restored)
-        })
     }
 }
 
@@ -201,6 +220,10 @@ impl<M: StateMachine> ReplicatedState for Embedded<M> {
 
     fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
         self.take_back(false)?;
+        if let Some(image) = self.encoding.as_ref().map_or(Ok(None), Running::poll)? {
+            self.encoding = None;
+            self.save(image)?;
+        }
         self.begin_owed_checkpoint()?;
         self.view().checkpointed().map(LogIndex).map_err(failed)
     }
@@ -209,9 +232,9 @@ impl<M: StateMachine> ReplicatedState for Embedded<M> {
     /// previous image instead, and replays the log at its next start.
     fn checkpoint(&mut self) -> Result<(), StateError> {
         self.take_back(true)?;
-        if self.can_save() && self.bookkeeping.has_changed() {
-            let saved = self.keeper.place.with(self.save())?;
-            self.absorb(saved)?;
+        self.encoding = None;
+        if self.can_save() && self.bookkeeping.has_changed() && !self.keeper.is_given_up() {
+            self.save(encode(self.bookkeeping.head(), self.keeper.place.with(|it| it.freeze())))?;
         }
         self.view().checkpoint().map(drop).map_err(failed)
     }
@@ -231,13 +254,19 @@ impl<M: StateMachine> ReplicatedState for Embedded<M> {
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
         self.owes_checkpoint = false;
         self.take_back(false)?;
+        self.encoding = None;
         if !self.keeper.is_home() {
             return Err(StateError::pending());
         }
-        self.view().install(upto.0).map_err(failed)?;
+        if !self.is_loading {
+            self.view().install(upto.0).map_err(failed)?;
+            self.is_loading = true;
+            self.is_used.set(true);
+        }
+        let image = self.bookkeeping.load()?;
+        self.is_loading = false;
         // Whatever needs the machine waits until it has come back.
-        let restore = self.load()?;
-        self.keeper.send(Errand::Storage, restore);
+        self.keeper.send(Errand::Storage, restore(image));
         Ok(())
     }
 }

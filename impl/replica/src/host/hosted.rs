@@ -49,6 +49,8 @@ pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) is_touched: bool,
     /// Whether the replica is asleep, in which case its timers are not armed.
     pub(super) is_asleep: bool,
+    /// Whether the replica has been awake since the last call of `Host::take_awake`.
+    pub(super) was_awake: bool,
     /// The commit index in the last append that the replica sent.
     pub(super) announced: LogIndex,
     /// The earliest time at which the replica may send its peer list again.
@@ -78,6 +80,7 @@ impl<S: ReplicatedState> HostedReplica<S> {
             is_ready: false,
             is_touched: false,
             is_asleep: false,
+            was_awake: false,
             announced: LogIndex::ZERO,
             peer_list_due: Tick(0),
             first_campaigns: 0,

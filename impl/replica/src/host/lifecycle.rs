@@ -244,9 +244,12 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    /// Creates the replica of a new group after a replica of its parent has applied the fork.
-    /// `leads` says whether this node leads the parent.
-    pub(super) fn on_fork(&mut self, now: Now, fork: &Fork, leads: bool) -> Result<(), StateError> {
+    /// Creates the replica of a new group, whose first state is in the fork's view. The replica
+    /// campaigns early if `leads` is set. The view is dropped if this node has held the group.
+    ///
+    /// # Errors
+    /// When the store has failed.
+    pub fn on_fork(&mut self, now: Now, fork: &Fork, leads: bool) -> Result<(), StateError> {
         let Some(store) = &self.store.clone() else { return Ok(()) };
         if !self.lifecycle.registry.fork(&fork.birth) {
             store.remove_view(fork.view);

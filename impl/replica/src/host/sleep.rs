@@ -5,6 +5,7 @@
 //! This module sends the beats, and suspends and restarts the replicas' timers.
 
 use super::action::HostAction;
+use super::hosted::HostedReplica;
 use super::start::HostConfig;
 use super::{Host, Now};
 use crate::state::{ReplicatedState, StateError};
@@ -38,6 +39,14 @@ impl<S: ReplicatedState> Host<S> {
     #[must_use]
     pub fn is_asleep(&self, group: GroupId) -> bool {
         self.sleeping.rules.is_asleep(group)
+    }
+
+    /// Returns the groups whose replicas have been awake at any time since the last call.
+    pub fn take_awake(&mut self) -> Vec<GroupId> {
+        let was_awake = |(&group, it): (_, &mut Box<HostedReplica<S>>)| {
+            (std::mem::take(&mut it.was_awake) || !it.is_asleep).then_some(group)
+        };
+        self.replicas.iter_mut().filter_map(was_awake).collect()
     }
 
     pub(super) fn beat_deadline(&self) -> Tick {
@@ -156,7 +165,7 @@ impl<S: ReplicatedState> Host<S> {
         // Collect the replica's actions first, because `shrink` would drop them.
         self.collect_from(now, group)?;
         let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
-        hosted.is_asleep = true;
+        (hosted.is_asleep, hosted.was_awake) = (true, true);
         hosted.timers.disarm_all();
         if let Some(at) = hosted.queued_at.take() {
             self.timers.remove(&(at, group));

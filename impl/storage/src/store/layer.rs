@@ -87,6 +87,21 @@ impl Layer {
     }
 }
 
+/// Changes that any thread can prepare, and that [`View::apply_prepared`](super::View::apply_prepared)
+/// takes over without copying them.
+#[derive(Debug)]
+pub struct Prepared {
+    hasher: RandomState,
+    rows: Delta,
+}
+
+impl Prepared {
+    /// Sets a key's value, or deletes the key.
+    pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.rows.set(self.hasher.hash_one(key), key, value);
+    }
+}
+
 /// The result of looking up a key in memory.
 pub(super) enum Lookup<'l> {
     Known(Option<&'l [u8]>),
@@ -172,6 +187,25 @@ impl Layers {
             self.delta.shard(space).rows = last.rows.next();
         }
         self.delta.set(space, hash, key, value);
+    }
+
+    pub(super) fn prepare(&self) -> Prepared {
+        Prepared { hasher: self.hasher.clone(), rows: Delta::default() }
+    }
+
+    /// Records prepared changes. Only the unflushed changes that they do not replace are copied.
+    pub(super) fn adopt(&mut self, space: Space, mut new: Prepared) {
+        for (key, _) in new.rows.entries().filter(|it| it.1.is_some()) {
+            self.gaps.get_mut().remove(space, key);
+        }
+        let old = std::mem::take(&mut self.delta.shard(space).rows);
+        for (key, value) in old.entries() {
+            if new.rows.get(self.hash(key), key).is_none() {
+                new.set(key, value);
+            }
+        }
+        self.delta.bytes = self.delta.bytes - old.bytes() + new.rows.bytes();
+        self.delta.shard(space).rows = new.rows;
     }
 
     /// Returns the leading part of a scan that can be served from memory, and the number of cache

@@ -64,6 +64,7 @@ use std::sync::Arc;
 
 pub use error::StoreError;
 pub use job::{Job, JobDone, JobKind};
+pub use layer::Prepared;
 pub use options::{StoreOptions, StoreStats};
 pub use snapshot::ViewSnapshot;
 pub use view::View;
@@ -391,7 +392,9 @@ impl Store {
         });
     }
 
-    fn is_blocking(&self) -> bool {
+    /// Returns whether the caller runs within [`Store::blocking`].
+    #[must_use]
+    pub fn is_blocking(&self) -> bool {
         self.0.is_blocking.get()
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::catalog::{Installing, Position, SharedView, Staged, ViewState};
 use super::error::{Result, StoreError, guarded};
-use super::layer::{Layers, Lookup};
+use super::layer::{Layers, Lookup, Prepared};
 use super::layout::Layout;
 use super::snapshot::ViewSnapshot;
 use super::span::{Direction, End, Span, SpanSet};
@@ -52,6 +52,40 @@ impl View {
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Returns an empty set of changes for [`View::apply_prepared`].
+    #[must_use]
+    pub fn prepare(&self) -> Prepared {
+        self.store.0.state.borrow().layers.prepare()
+    }
+
+    /// Does what [`Engine::apply`] does, in a time that does not depend on the size of the values.
+    ///
+    /// # Errors
+    /// The same as for [`Engine::apply`].
+    ///
+    /// # Panics
+    /// If the view has taken part in a fork.
+    pub fn apply_prepared(&mut self, index: u64, changes: Prepared) -> Result<()> {
+        self.advance(index, |layers, layout| {
+            let [(_, space)] = layout.ranges() else { panic!("the view has several spaces") };
+            layers.adopt(*space, changes);
+        })
+    }
+
+    fn advance(&self, index: u64, write: impl FnOnce(&mut Layers, &Layout)) -> Result<()> {
+        self.check_usable()?;
+        self.change(|state, view| {
+            if index <= view.live.applied {
+                return Err(StoreError::Order { index, applied: view.live.applied });
+            }
+            write(&mut state.layers, &view.live.layout);
+            view.live.applied = index;
+            state.schedule.working_set.end_waiting(self.id);
+            state.catalog.view_changed(self.id, view);
+            Ok(())
+        })
     }
 
     fn check_exists(&self) -> Result<()> {
@@ -141,17 +175,7 @@ impl Engine for View {
     }
 
     fn apply(&mut self, index: u64, changes: &[Change]) -> Result<()> {
-        self.check_usable()?;
-        self.change(|state, view| {
-            if index <= view.live.applied {
-                return Err(StoreError::Order { index, applied: view.live.applied });
-            }
-            write(&mut state.layers, &view.live.layout, changes);
-            view.live.applied = index;
-            state.schedule.working_set.end_waiting(self.id);
-            state.catalog.view_changed(self.id, view);
-            Ok(())
-        })
+        self.advance(index, |layers, layout| write(layers, layout, changes))
     }
 
     fn applied(&self) -> u64 {

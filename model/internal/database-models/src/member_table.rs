@@ -1,7 +1,8 @@
 //! The model of a group that manages its own members: real replicas, registries and member tables.
 //!
 //! The group has two founders and one spare slot. An operator adds a learner, promotes it and
-//! removes it, then gives its slot to a second learner and removes a founder.
+//! removes it, then gives its slot to a second learner and removes a founder. The second learner
+//! is either on a new node, or on the node of the first.
 
 use crate::cluster::{Bound, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World, config};
 use ringleader_core::group::{
@@ -20,15 +21,17 @@ const IDS: [NodeId; 4] = [NodeId(0), NodeId(1), FIRST, SECOND];
 const FIRST: NodeId = NodeId(100);
 const SECOND: NodeId = NodeId(101);
 const SLOT: ReplicaId = ReplicaId(2);
+/// The serial number of the slot's first holder.
+const FIRST_SERIAL: u64 = 2;
 const TERM_MAX: Term = Term(2);
 
 pub(crate) fn specs() -> Vec<Spec> {
     let question = "whether learners stay learners, and a slot is reused only once no log names its last holder";
     let bounds = (4, "2 founders, 2 members that hold one slot in turn, 2 terms");
-    let spec = |(name, deviations, tier)| {
-        Bounded::spec((name, question), bounds, Managing, Bound::Deviations(deviations))
+    let spec = |(name, second, deviations, tier)| {
+        Bounded::spec((name, question), bounds, Managing { second }, Bound::Deviations(deviations))
             .subject("embedding")
-            .trigger("SLOT-1", |_, state| state.nodes.lists(SECOND))
+            .trigger("SLOT-1", |_, state| state.nodes.lists_second())
             .trigger("SLOT-2", |_, state| state.nodes.tables().any(|it| it.has_left(FIRST)))
             .trigger("LEARNER-1", |_, state| state.nodes.has_learner())
             .trigger("LEARNER-2", |_, state| state.nodes.has_learner())
@@ -37,10 +40,19 @@ pub(crate) fn specs() -> Vec<Spec> {
             .tier(tier)
             .build()
     };
-    [("member-table-calm", 0, Tier::Quick), ("member-table", 1, Tier::Standard)].map(spec).into()
+    [
+        ("member-table-calm", SECOND, 0, Tier::Quick),
+        ("member-table", SECOND, 1, Tier::Standard),
+        ("member-table-return", FIRST, 1, Tier::Standard),
+    ]
+    .map(spec)
+    .into()
 }
 
-struct Managing;
+struct Managing {
+    /// The node of the slot's second holder.
+    second: NodeId,
+}
 
 /// The content of an entry, or of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,6 +122,10 @@ impl Node {
         self.registry.record(GROUP).map(|it| it.config(&home()))
     }
 
+    fn serial(&self) -> u64 {
+        self.registry.record(GROUP).map_or(0, |it| it.seat.serial)
+    }
+
     /// Returns the voters as of the last applied entry.
     fn voters(&self) -> ReplicaSet {
         let logged = self.raft.as_ref().and_then(|it| it.disk.log.members_at(self.state.index));
@@ -130,8 +146,12 @@ impl Nodes {
         self.all.iter().map(|it| &it.state.table)
     }
 
-    fn lists(&self, node: NodeId) -> bool {
-        self.tables().any(|it| it.member(node).is_some())
+    fn lists_second(&self) -> bool {
+        self.tables().flat_map(MemberTable::members).any(|it| it.0.serial > FIRST_SERIAL)
+    }
+
+    fn second(&self) -> Option<&Node> {
+        self.all.iter().map(|it| &**it).find(|it| it.serial() > FIRST_SERIAL)
     }
 
     fn has_learner(&self) -> bool {
@@ -139,7 +159,7 @@ impl Nodes {
     }
 
     /// Returns the operator's next step. `leader` must have applied its whole log.
-    fn next_step(&self, leader: &Node) -> Option<Event> {
+    fn next_step(&self, leader: &Node, second: NodeId) -> Option<Event> {
         let (table, voters) = (&leader.state.table, leader.voters());
         let admit = |node, votes| Event::Propose(Edit::Admit { node, store: 0, votes });
         if let Some((member, _)) = table.members().find(|it| it.1 == Standing::Leaving) {
@@ -159,15 +179,16 @@ impl Nodes {
                 .filter(|_| is_current)
                 .map_or(LogIndex::ZERO, |it| it.disk.log.start().index)
         };
-        match table.member(FIRST) {
-            None if !table.has_left(FIRST) => Some(admit(FIRST, false)),
+        match table.member(FIRST).filter(|it| it.0.serial == FIRST_SERIAL) {
+            None if table.version() < FIRST_SERIAL => Some(admit(FIRST, false)),
             Some((_, Standing::Learner)) => Some(admit(FIRST, true)),
             Some(_) if !voters.contains(SLOT) => Some(Event::Change(Change::Add(SLOT))),
             Some(_) => Some(Event::Propose(Edit::Retire(FIRST))),
             None if table.held_back_upto().is_some() => {
                 table.release(log_start).map(Event::Propose)
             }
-            None if table.member(SECOND).is_none() => Some(admit(SECOND, false)),
+            None if table.has_left(second) => Some(Event::Propose(Edit::Forget(second))),
+            None if table.member(second).is_none() => Some(admit(second, false)),
             None => table.member(IDS[1]).map(|_| Event::Propose(Edit::Retire(IDS[1]))),
         }
     }
@@ -296,6 +317,17 @@ fn take_peer_list(state: &mut State<Managing>, at: u8, peers: &PeerList) {
     if assigned.creates || assigned.removes {
         node.raft = node.config().map(|it| Raft::recover(&it, Durable::default(), LogIndex::ZERO));
     }
+    if assigned.creates {
+        (node.state, node.checkpoint, node.staged) = (unapplied(), unapplied(), None);
+    }
+}
+
+/// Returns the state of a new replica.
+fn unapplied() -> Applied {
+    let (founders, index) = (home().voters, LogIndex::ZERO);
+    let slots = (founders, ReplicaId(SLOT.0 + 1));
+    let table = MemberTable::new(slots, (founders, ReplicaSet::default()), (founders, index));
+    Applied { index, table }
 }
 
 /// Does a member's work after each input: it adopts the peer list from its member table and, if it
@@ -331,17 +363,8 @@ impl Cluster for Managing {
     type Event = Event;
 
     fn start(&self) -> State<Self> {
-        let (founders, retired) = (home().voters, ReplicaSet::default());
-        let table = MemberTable::new(
-            (founders, ReplicaId(SLOT.0 + 1)),
-            (founders, retired),
-            (founders, LogIndex::ZERO),
-        );
         let node = |id| {
-            let (state, registry) = (
-                Applied { index: LogIndex::ZERO, table: table.clone() },
-                Registry::recover(id, 0, 1, []),
-            );
+            let (state, registry) = (unapplied(), Registry::recover(id, 0, 1, []));
             let mut node =
                 Node { registry, raft: None, checkpoint: state.clone(), state, staged: None };
             node.raft =
@@ -384,7 +407,9 @@ impl Cluster for Managing {
                 }
             }
             if node.state.index == group.log().last() && group.learner().is_none() {
-                state.nodes.next_step(node).into_iter().for_each(|step| offer(Kind::Fair, step));
+                if let Some(step) = state.nodes.next_step(node, self.second) {
+                    offer(Kind::Fair, step);
+                }
                 if table.member(FIRST).is_some_and(|it| it.1 == Standing::Leaving) {
                     offer(Kind::Fault, Event::Propose(Edit::Unlist(FIRST)));
                 }
@@ -453,8 +478,8 @@ impl Cluster for Managing {
         type S = State<Managing>;
         vec![
             Property::always("SLOT-1", |_, state: &S| {
-                let others = IDS.iter().zip(&state.nodes.all).filter(|it| *it.0 != FIRST);
-                !state.nodes.lists(SECOND) || !others.into_iter().any(|it| it.1.names_slot())
+                let mut others = state.nodes.all.iter().filter(|it| it.serial() != FIRST_SERIAL);
+                !state.nodes.lists_second() || !others.any(|it| it.names_slot())
             }),
             Property::always("SLOT-2", |_, state: &S| {
                 let lists_voters = |it: &Node| {
@@ -467,14 +492,17 @@ impl Cluster for Managing {
             Property::always("LEARNER-1", |_, state: &S| {
                 let campaigns =
                     |it: &Group<Content>| it.is_asking() || it.is_candidate() || it.is_leader();
-                state.upholds("LEARNER-1") && !state.nodes.all[3].group().is_some_and(campaigns)
+                let second = state.nodes.second().and_then(Node::group);
+                state.upholds("LEARNER-1") && !second.is_some_and(campaigns)
             }),
             Property::always("LEARNER-2", |_, state: &S| state.upholds("LEARNER-2")),
             Property::always("LEARNER-3", |_, state: &S| state.upholds("LEARNER-3")),
             Property::always("COMMIT-3", |_, state: &S| state.upholds("COMMIT-3")),
             Property::sometimes(
                 "the slot's second holder applies a founder's removal",
-                |_, state: &S| state.nodes.all[3].state.table.has_left(IDS[1]),
+                |_, state: &S| {
+                    state.nodes.second().is_some_and(|it| it.state.table.has_left(IDS[1]))
+                },
             ),
         ]
     }

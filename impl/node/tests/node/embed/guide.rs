@@ -22,6 +22,7 @@ fn every_rust_block_is_part_of_a_tested_file() {
         "impl/node/tests/node/embed/encoding.rs",
         "impl/node/tests/node/embed/versions.rs",
         "impl/node/tests/node/embed/cluster.rs",
+        "impl/node/tests/node/embed/groups.rs",
         "impl/node/tests/node/embed/locks.rs",
         "impl/node/tests/node/embed/on_disk.rs",
         "impl/node/tests/node/embed/identity.rs",

@@ -1,8 +1,11 @@
 //! A state machine that takes its time holds up neither heartbeats nor the other members.
 
 use crate::embed::{Site, TIMEOUT, Tape, report_when};
-use ringleader_node::embed::{BoxError, Config, Context, Halt, Member, Report, StateMachine};
+use ringleader_node::embed::{
+    BoxError, Config, Context, Frozen, Halt, Member, Report, StateMachine,
+};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A tape that announces each call of one method, and then waits until it is released.
@@ -10,14 +13,14 @@ struct Stalling {
     tape: Tape,
     method: &'static str,
     entered: Sender<()>,
-    released: Receiver<()>,
+    released: Arc<Mutex<Receiver<()>>>,
 }
 
 impl Stalling {
     fn enter(&self, method: &str) {
         if method == self.method && self.entered.send(()).is_ok() {
             // Dropping the sender releases this and every later call.
-            let _ = self.released.recv();
+            let _ = self.released.lock().unwrap().recv();
         }
     }
 }
@@ -38,6 +41,16 @@ impl StateMachine for Stalling {
         self.tape.snapshot()
     }
 
+    fn freeze(&self) -> Option<Frozen> {
+        let copy = (self.method == "frozen").then(|| Self {
+            tape: Tape(self.tape.0.clone()),
+            method: "snapshot",
+            entered: self.entered.clone(),
+            released: Arc::clone(&self.released),
+        })?;
+        Some(Box::new(move || copy.snapshot()))
+    }
+
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
         self.tape.restore(snapshot)
     }
@@ -47,7 +60,8 @@ impl StateMachine for Stalling {
 fn stalling(config: Config, method: &'static str) -> (Member, Receiver<()>, Sender<()>) {
     let ((entered, has_entered), (release, released)) = (channel(), channel());
     config.init().unwrap();
-    let machine = Stalling { tape: Tape::default(), method, entered, released };
+    let machine =
+        Stalling { tape: Tape::default(), method, entered, released: Arc::new(released.into()) };
     let member = Member::start(config, machine).unwrap();
     while member.transfer_leadership(0).wait().is_err() {}
     report_when(&member, Report::is_leader);
@@ -68,6 +82,24 @@ fn a_leader_commits_and_confirms_reads_while_it_takes_a_snapshot() {
     assert_eq!(two.query_local("all").wait().unwrap(), b"ab");
     drop(release);
     snapshot.wait().unwrap();
+}
+
+#[test]
+fn commands_go_on_while_a_frozen_state_is_encoded() {
+    let site = Site::new(1);
+    let (member, has_entered, release) = stalling(site.config(0), "frozen");
+    member.apply("a").wait().unwrap();
+    let (snapshot, file) = (member.take_snapshot(), site.path(0).with_extension("backup"));
+    has_entered.recv_timeout(TIMEOUT).unwrap();
+    let backup = member.backup(&file);
+    has_entered.recv_timeout(TIMEOUT).unwrap();
+    assert_eq!(member.apply("b").wait().unwrap(), b"2");
+    drop(release);
+    let (snapshot, backup) = (snapshot.wait().unwrap(), backup.wait().unwrap());
+    assert!(snapshot.max(backup) < member.take_snapshot().wait().unwrap());
+    let other = Site::new(1);
+    other.config(0).init_from(&file).unwrap();
+    assert_eq!(other.restart(0).query("all").wait().unwrap(), b"a");
 }
 
 #[test]

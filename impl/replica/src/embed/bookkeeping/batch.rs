@@ -4,11 +4,11 @@
 //! may then see a partly applied batch. That is safe, because the state still reflects a prefix of
 //! the committed commands.
 
-use super::run::{Ran, Run};
+use super::run::{Answers, Ran, Run};
 use super::timeline::TimerKey;
 use super::{Bookkeeping, Kind, MALFORMED};
 use crate::embed::context::{Context, micros_of};
-use crate::embed::encoding::{ANSWERS_BYTES_MAX, CommandId, Commands, Items, Request, Response};
+use crate::embed::encoding::{CommandId, Commands, Items, Request, Response};
 use crate::state::StateError;
 use ringleader_core::ids::LogIndex;
 use ringleader_wire::Command;
@@ -21,11 +21,7 @@ pub(super) struct Progress {
     run: Run,
     /// The timers whose commands have not been applied yet.
     timers: VecDeque<TimerKey>,
-    /// The responses so far, encoded as `Items`. `is_cut` is set once a response did not fit.
-    responses: Vec<u8>,
-    is_cut: bool,
-    /// All answers so far. `None` if the batch came from another member, or if an answer was lost.
-    own: Option<Vec<Vec<u8>>>,
+    answers: Answers,
 }
 
 enum Verdict {
@@ -46,35 +42,15 @@ impl Progress {
     pub(super) fn last_index(&self) -> u64 {
         self.run.index - 1
     }
-
-    /// Records the answer to the next command. `answer` is `None` if the machine already held the
-    /// command, which was therefore not run.
-    fn answer(&mut self, answer: Option<Vec<u8>>) {
-        let length = self.responses.len() + answer.as_ref().map_or(0, Vec::len);
-        self.is_cut |= !self.responses.is_empty() && length > ANSWERS_BYTES_MAX;
-        if !self.is_cut {
-            answer
-                .as_deref()
-                .map_or(Response::Lost, Response::of_answer)
-                .push_to(&mut self.responses);
-        }
-        match (&mut self.own, answer) {
-            (Some(own), Some(answer)) => own.push(answer),
-            (own, _) => *own = None,
-        }
-        self.run.index += 1;
-    }
 }
 
 impl Bookkeeping {
-    /// Returns the next call of the machine that an entry needs, or `None` if it needs no more. The
-    /// call applies one command, and one more for each time that `more` returns true. Pass its
-    /// result to [`Bookkeeping::absorb`].
+    /// Returns the next call of the machine that an entry needs, or `None` if it needs no more. Pass
+    /// its result to [`Bookkeeping::absorb`].
     pub(in crate::embed) fn next_run(
         &mut self,
         entry: LogIndex,
         request: &Command,
-        more: &mut dyn FnMut() -> bool,
     ) -> Result<Option<Run>, StateError> {
         if self.progress.is_none() {
             self.progress = self.begin(entry, request)?;
@@ -82,10 +58,7 @@ impl Bookkeeping {
         let Some(progress) = &self.progress else { return Ok(None) };
         assert_eq!(progress.entry, entry, "another entry is partly applied");
         let run = Some(&progress.run).filter(|it| !it.is_over());
-        Ok(run.map(|it| Run {
-            count: 1 + it.rest().skip(1).take_while(|_| more()).count(),
-            ..it.clone()
-        }))
+        Ok(run.map(|it| Run { answers: progress.answers.sequel(), ..it.clone() }))
     }
 
     fn begin(&mut self, entry: LogIndex, bytes: &Command) -> Result<Option<Progress>, StateError> {
@@ -96,14 +69,16 @@ impl Bookkeeping {
             time: self.timeline.time(),
             version: self.timeline.version,
             has_timers: self.kind == Kind::InMemory,
+            count: usize::MAX,
             ..Run::default()
         };
-        let (mut timers, mut items, mut own) = (VecDeque::new(), Vec::new(), None);
+        let (mut timers, mut items, mut answers) =
+            (VecDeque::new(), Vec::new(), Answers::default());
         let verdict = if let Request::Batch(id, commands) = request {
             let verdict = self.judge(entry, id, commands, &mut run)?;
             if matches!(verdict, Verdict::Batch(_)) {
                 (run.commands, run.left) = (bytes.clone(), commands.items.0.len());
-                own = self.bridge.is_own(id.session.caller).then(Vec::new);
+                answers.own = self.bridge.is_own(id.session.caller).then(Vec::new);
             }
             verdict
         } else if let Request::Apply(id, command) = request {
@@ -135,13 +110,13 @@ impl Bookkeeping {
         if !items.is_empty() {
             (run.left, run.commands) = (items.len(), items.into());
         }
-        let (responses, is_cut) = Default::default();
-        let mut progress = Progress { entry, verdict, run, timers, responses, is_cut, own };
+        let mut progress = Progress { entry, verdict, run, timers, answers };
         while progress.run.index <= self.held
             && let Some(command) = progress.run.rest().next()
         {
             progress.run.left -= size_of::<u32>() + command.len();
-            progress.answer(None);
+            progress.run.index += 1;
+            progress.answers.push(None);
         }
         Ok(Some(progress))
     }
@@ -187,24 +162,12 @@ impl Bookkeeping {
         if let Some((digest, cost)) = ran.digest {
             self.bridge.note_digest(run.index, digest, cost);
         }
-        let mut commands = ran.commands;
-        // A migration shares the index of the command that causes it, and a watcher gets all events
-        // of an index at once.
-        match (ran.migration, commands.first_mut()) {
-            (Some(migration), Some((first, _))) => {
-                first.events.splice(..0, migration.events);
-                first.timers.splice(..0, migration.timers);
-            }
-            (Some(migration), None) => self.keep_effects(migration),
-            (None, _) => {}
+        run.index += ran.count as u64;
+        progress.answers.append(ran.answers);
+        for timer in progress.timers.drain(..ran.count.min(progress.timers.len())) {
+            self.timeline.remove(timer);
         }
-        for (context, answer) in commands {
-            if let Some(timer) = progress.timers.pop_front() {
-                self.timeline.remove(timer);
-            }
-            self.keep_effects(context);
-            progress.answer(Some(answer));
-        }
+        ran.effects.into_iter().for_each(|it| self.keep_effects(it));
         self.progress = Some(progress);
     }
 
@@ -222,14 +185,14 @@ impl Bookkeeping {
     pub(super) fn finish(&mut self) -> Command {
         let progress = self.progress.take().expect("the entry has begun");
         assert!(progress.run.is_over(), "work of the entry is left");
-        let mut responses = Items(&progress.responses);
+        let mut responses = Items(&progress.answers.responses);
         let (id, response) = match progress.verdict {
             Verdict::Own => return Response::Done(&[]).encode(),
             Verdict::Skip(response) => (None, response),
             Verdict::Refuse(id, response) => (Some(id), response),
             Verdict::Single(id) => (Some(id), Command::new(responses.next().unwrap_or_default())),
             Verdict::Batch(id) => {
-                if let Some(own) = progress.own {
+                if let Some(own) = progress.answers.own {
                     self.bridge.deliver((id.number, own));
                 }
                 (Some(id), Response::Answers(progress.entry.0, responses).encode())

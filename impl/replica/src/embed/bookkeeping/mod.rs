@@ -1,9 +1,7 @@
 //! The library's own part of the replicated state: the session table, the member list, the
 //! cluster metadata in `facts`, and the time and timers in `timeline`.
 //!
-//! This state lives in memory. A checkpoint encodes it as one *image*, together with some bytes
-//! that the adapter supplies, and writes the image to the store in chunks, one per row. The store
-//! then flushes, sends, stages and installs those rows like the rows of a table.
+//! This state lives in memory, and a checkpoint saves it as an [`Image`].
 //!
 //! There are two ways to number the log. Raft and this crate count *entries*, as [`LogIndex`]. An
 //! application sees *indexes*, which count as if each command of a batch had its own log entry.
@@ -11,33 +9,29 @@
 
 mod batch;
 mod facts;
+mod image;
 mod run;
 mod timeline;
 
+pub(super) use image::{Head, Image};
 pub(super) use run::Ran;
 pub use timeline::Timeline;
 
 use super::bridge::Bridge;
-use super::encoding::{
-    FOURTH_VERSION, Reader, Request, Response, SECOND_VERSION, THIRD_VERSION, VERSION, Writer,
-    later_version,
-};
+use super::encoding::{Request, Response};
 use super::members::Members;
 use super::sessions::Sessions;
-use crate::state::{SentState, Staging, StateError};
+use crate::state::StateError;
 use batch::Progress;
 use facts::Facts;
 use ringleader_core::group::{Group, Payload};
 use ringleader_core::ids::LogIndex;
 use ringleader_protocols::host::NodeId;
-use ringleader_storage::engine::{Change, Engine, StageError};
-use ringleader_storage::store::{StoreError, View, ViewSnapshot};
+use ringleader_storage::engine::Engine;
+use ringleader_storage::store::{StoreError, View};
 use ringleader_wire::Command;
 use std::collections::VecDeque;
 use std::rc::Rc;
-
-/// The number of checkpoints for which a `Bookkeeping` remembers the application index.
-const CHECKPOINTS_MAX: usize = 64;
 
 /// The size limits of an embedded state. The session limits affect the outcome of commands, so all
 /// members must use the same values. Only simulations change the limits.
@@ -77,6 +71,8 @@ pub struct Bookkeeping {
     pub(super) view: View,
     /// The number of rows that the image occupies in the view.
     chunks: u64,
+    /// The part of an image that has been read so far, and its number of rows.
+    loaded: (Vec<u8>, u64),
     pub(super) limits: Limits,
     pub(super) bridge: Rc<Bridge>,
     /// The applied index that a machine on disk reported at startup or after its last restore. The
@@ -98,40 +94,11 @@ pub(super) fn damaged() -> StateError {
     StateError::new("the snapshot is damaged")
 }
 
-fn key(number: u64) -> Vec<u8> {
-    number.to_be_bytes().to_vec()
-}
-
-/// An image without the adapter's bytes. Those may be large, so another thread can add them.
-pub(super) struct Head {
-    bytes: Vec<u8>,
-    chunk_bytes: usize,
-}
-
-impl Head {
-    /// Completes the image with the adapter's bytes and the checksum.
-    pub(super) fn image(self, rest: Vec<u8>) -> Vec<u8> {
-        let mut image = self.bytes;
-        image.extend(rest);
-        let checksum = crc32c::crc32c(&image[5..]);
-        image[1..5].copy_from_slice(&checksum.to_le_bytes());
-        image
-    }
-
-    /// Completes the image, and cuts it into rows.
-    pub(super) fn rows(self, rest: Vec<u8>) -> Vec<Change> {
-        let put =
-            |(number, chunk): (u64, &[u8])| Change::Put { key: key(number), value: chunk.into() };
-        let chunk_bytes = self.chunk_bytes;
-        (0..).zip(self.image(rest).chunks(chunk_bytes)).map(put).collect()
-    }
-}
-
 impl Bookkeeping {
     /// Creates the initial state, with no entry applied.
     pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
         let (sessions, facts, members, applied, chunks) = Default::default();
-        let (timeline, held, progress, checkpoints) = Default::default();
+        let (timeline, held, progress, checkpoints, loaded) = Default::default();
         Self {
             kind,
             sessions,
@@ -141,6 +108,7 @@ impl Bookkeeping {
             applied,
             view,
             chunks,
+            loaded,
             limits,
             bridge,
             held,
@@ -287,76 +255,6 @@ impl Bookkeeping {
         }
     }
 
-    /// Begins an image: the format version, room for a checksum, the members, the `Facts`, the
-    /// `Timeline` and the sessions.
-    pub(super) fn head(&self) -> Head {
-        assert!(!self.is_within_batch(), "an image holds whole entries");
-        let version = if !self.timeline.is_unused() {
-            FOURTH_VERSION
-        } else if self.facts != Facts::default() {
-            THIRD_VERSION
-        } else if self.kind == Kind::OnDisk || self.members.table().is_some() {
-            SECOND_VERSION
-        } else {
-            VERSION
-        };
-        let mut image = Writer(vec![version, 0, 0, 0, 0]);
-        if version == VERSION {
-            image.bytes(&self.members.encode());
-        } else {
-            image.u8(self.kind as u8).bytes(&self.members.encode_with_table());
-        }
-        if version >= THIRD_VERSION {
-            self.facts.encode(&mut image);
-        }
-        if version >= FOURTH_VERSION {
-            self.timeline.encode(&mut image);
-        }
-        self.sessions.encode(&mut image);
-        Head { bytes: image.0, chunk_bytes: self.limits.chunk_bytes }
-    }
-
-    /// Loads the members, the `Facts` and the sessions from an image, and returns the adapter's
-    /// bytes.
-    pub(super) fn restore<'a>(&mut self, image: &'a [u8]) -> Result<&'a [u8], StateError> {
-        let (&[version, checksum @ ..], body) =
-            image.split_first_chunk::<5>().ok_or_else(damaged)?;
-        if !(VERSION..=FOURTH_VERSION).contains(&version) {
-            return Err(later_version("snapshot", version));
-        }
-        if crc32c::crc32c(body) != u32::from_le_bytes(checksum) {
-            return Err(damaged());
-        }
-        let mut body = Reader(body);
-        let kind = if version == VERSION { Some(Kind::InMemory as u8) } else { body.u8() };
-        if kind != Some(self.kind as u8) {
-            return Err(StateError::new(match self.kind {
-                Kind::InMemory => {
-                    "this cluster keeps its state on disk, so it needs a `DiskStateMachine`"
-                }
-                Kind::OnDisk => {
-                    "this cluster keeps its state in memory, so it needs a `StateMachine`"
-                }
-            }));
-        }
-        let decode = if version == VERSION { Members::decode } else { Members::decode_with_table };
-        self.members = body.bytes().and_then(decode).ok_or_else(damaged)?;
-        self.facts = if version >= THIRD_VERSION {
-            Facts::decode(&mut body).ok_or_else(damaged)?
-        } else {
-            Facts::default()
-        };
-        self.timeline = if version >= FOURTH_VERSION {
-            Timeline::decode(&mut body).ok_or_else(damaged)?
-        } else {
-            Timeline::default()
-        };
-        self.require_version(self.facts.required)?;
-        self.sessions = Sessions::decode(&mut body).ok_or_else(damaged)?;
-        self.progress = None;
-        Ok(body.0)
-    }
-
     /// Returns an error, which stops the member, if its application version is below `required`.
     fn require_version(&self, required: u64) -> Result<(), StateError> {
         let own = self.bridge.version;
@@ -372,61 +270,5 @@ impl Bookkeeping {
     /// Returns whether a batch is partly applied.
     pub(super) fn is_within_batch(&self) -> bool {
         self.progress.is_some()
-    }
-
-    fn note_checkpoint(&mut self) {
-        if self.checkpoints.len() == CHECKPOINTS_MAX {
-            // Keep the oldest checkpoint, because the log may still begin there if trimming is held
-            // up.
-            self.checkpoints.remove(1);
-        }
-        self.checkpoints.push_back((self.applied, self.applied.0 + self.facts.extra_indexes));
-    }
-
-    /// Returns whether entries have been applied since the image in the view was saved.
-    pub(super) fn has_changed(&self) -> bool {
-        self.applied.0 > self.view.applied()
-    }
-
-    /// Replaces the image in the view with the rows of an image of the current state.
-    pub(super) fn save(&mut self, mut changes: Vec<Change>) -> Result<(), StateError> {
-        self.note_checkpoint();
-        let before = std::mem::replace(&mut self.chunks, changes.len() as u64);
-        changes.extend((self.chunks..before).map(|number| Change::Delete { key: key(number) }));
-        self.view.apply(self.applied.0, &changes).map_err(failed)
-    }
-
-    /// Restores the state from the image in the view. Returns the image, and the offset of the
-    /// adapter's bytes in it. Blocks on the disk, because no entry can be applied and no read
-    /// answered until the image is loaded.
-    pub(super) fn load(&mut self) -> Result<(Vec<u8>, usize), StateError> {
-        let (mut image, mut chunks) = (Vec::new(), 0_u64);
-        let read =
-            |number: u64| self.view.store().blocking(|| self.view.get(&number.to_be_bytes()));
-        while let Some(chunk) = read(chunks).map_err(failed)? {
-            image.extend(chunk);
-            chunks += 1;
-        }
-        (self.chunks, self.applied) = (chunks, LogIndex(self.view.applied()));
-        let start = image.len() - self.restore(&image)?.len();
-        self.note_checkpoint();
-        self.bridge.feed.skip_to(self.held());
-        Ok((image, start))
-    }
-
-    /// Returns the last durable image as a snapshot that can be sent in parts.
-    pub(super) fn snapshot(&self) -> Result<SentState<ViewSnapshot>, StateError> {
-        let snapshot =
-            SentState::new(self.view.snapshot().map_err(failed)?, self.limits.chunk_bytes);
-        Ok(snapshot.pending_if(|error| error.downcast_ref().is_some_and(View::is_pending)))
-    }
-
-    /// Stages a part of another member's image.
-    pub(super) fn stage(&mut self, part: u32, content: &[u8]) -> Result<Staging, StateError> {
-        match self.view.stage(part, content) {
-            Ok(()) => Ok(Staging::Done),
-            Err(StageError::Part(_)) => Ok(Staging::Refused),
-            Err(StageError::Engine(error)) => Err(failed(error)),
-        }
     }
 }

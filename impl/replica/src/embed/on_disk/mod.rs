@@ -126,7 +126,7 @@ impl OnDisk {
     }
 
     fn load(&mut self) -> Result<(), StateError> {
-        let (image, start) = self.bookkeeping.load()?;
+        let (image, start) = self.bookkeeping.load_now()?;
         self.synced = Reader(&image[start..]).u64().ok_or_else(damaged)?;
         Ok(())
     }

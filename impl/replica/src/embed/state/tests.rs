@@ -65,7 +65,7 @@ const OWN: u64 = 7;
 fn open(store: &Store, version: u64) -> Result<Embedded<Text>, StateError> {
     let bridge = Rc::new(Bridge::new(version, Arc::default(), OWN, || ()));
     let bookkeeping = Bookkeeping::new(Kind::InMemory, store.view(0), LIMITS, bridge);
-    with_text(Vec::new(), bookkeeping)
+    store.blocking(|| with_text(Vec::new(), bookkeeping))
 }
 
 fn with_text(text: Vec<u8>, bookkeeping: Bookkeeping) -> Result<Embedded<Text>, StateError> {
@@ -511,4 +511,20 @@ fn version_4_keeps_its_bytes() {
     restored.restore(&state.image()).unwrap();
     assert_eq!(restored.image(), state.image());
     assert!(restored.bookkeeping.timeline().timers().eq([34]));
+}
+
+#[test]
+fn shrinking_images_leave_no_rows_behind_although_none_is_flushed() {
+    let mut state = empty();
+    for length in [900, 500, 100] {
+        write(&mut state, &Request::Compare.encode());
+        state.set_text(vec![1; length]);
+        state
+            .save(encode(state.bookkeeping.head(), Ok(Box::new(move || vec![1; length]))))
+            .unwrap();
+        if length == 900 {
+            state = restarted(state);
+        }
+    }
+    assert_eq!(restarted(state).text(), [1; 100]);
 }

@@ -13,7 +13,7 @@ mod unread;
 pub use codec::{are_equal, decode, encode, restate, with_small_states};
 
 use super::context;
-use super::machine::{self, BoxError, Halt, Records};
+use super::machine::{self, BoxError, Frozen, Halt, Records};
 use codec::{STATE_DEPTH_MAX, decode_state, encode_state};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -79,6 +79,13 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// Move each field with `#[serde(skip)]` here, such as a channel or metrics.
     fn restored(&mut self, previous: Self) {
         drop(previous);
+    }
+
+    /// Returns a copy of the state, from which a snapshot is encoded while further commands are
+    /// applied. Implement this if the state is large and a copy is cheap, for example because its
+    /// parts are shared through `Arc`.
+    fn freeze(&self) -> Option<Self> {
+        None
     }
 
     /// Returns a hash of the state, by default of all that a snapshot would hold. See
@@ -274,6 +281,11 @@ impl<M: StateMachine> machine::StateMachine for Encoded<M> {
 
     fn snapshot(&self) -> Vec<u8> {
         encode_state(&self.0).unwrap_or_else(|error| panic!("cannot encode the state: {error}"))
+    }
+
+    fn freeze(&self) -> Option<Frozen> {
+        let copy = Self(self.0.freeze()?);
+        Some(Box::new(move || copy.snapshot()))
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {

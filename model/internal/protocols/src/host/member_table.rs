@@ -2,8 +2,8 @@
 //! replicated state.
 //!
 //! The table issues the group's [`PeerList`], as the control plane does for the database. Members
-//! have 63-bit ids that are never reused, and each member holds one of Raft's few slots for as long
-//! as it exists.
+//! have 63-bit ids, and each member holds one of Raft's few slots for as long as it exists. An id
+//! is refused once its member has left, until [`Edit::Forget`].
 //!
 //! * A member joins with [`Edit::Admit`], and Raft then adds it.
 //! * A member leaves in three steps: [`Edit::Retire`], Raft's removal, and [`Edit::Unlist`]. Its
@@ -67,6 +67,8 @@ pub enum Edit {
     },
     /// Drops all other members as lost, after a recovery has made this member the only voter.
     KeepOnly(NodeId),
+    /// Allows a node that has left to be admitted again, as a new member with a new serial number.
+    Forget(NodeId),
 }
 
 /// Why an edit has had no effect.
@@ -130,6 +132,19 @@ impl MemberTable {
         table
     }
 
+    /// Creates the table of a new group whose voters are these nodes, each with its store. Their
+    /// serial number is 1, and that of any later member is higher.
+    #[must_use]
+    pub fn of_founders(founders: impl IntoIterator<Item = (NodeId, u64)>) -> Self {
+        let listed = (0..Member::FIRST_LOG_SLOT.0).zip(founders).map(|(slot, (node, store))| {
+            (node, (Member::new(ReplicaId(slot), node, store, 1), Standing::Voter))
+        });
+        let listed: BTreeMap<_, _> = listed.collect();
+        let (slots, none) = (listed.values().map(|it| it.0.slot).collect(), ReplicaSet::default());
+        let first = (slots, LogIndex::ZERO);
+        Self { listed, ..Self::new((slots, Member::FIRST_LOG_SLOT), (slots, none), first) }
+    }
+
     /// Applies the edit in the entry at `index`. `voters` is the Raft configuration at that entry.
     ///
     /// # Errors
@@ -158,6 +173,11 @@ impl MemberTable {
             }
             Edit::Release { .. } => Err(EditRefusal::Outdated),
             Edit::KeepOnly(node) => self.keep_only(node, voters, index),
+            Edit::Forget(node) if self.lost.contains(&node) => Err(EditRefusal::UsedId),
+            Edit::Forget(node) => {
+                self.former.remove(&node);
+                Ok(())
+            }
         }
     }
 
