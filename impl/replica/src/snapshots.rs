@@ -139,6 +139,8 @@ enum Receiving {
 pub(crate) struct Snapshots<N> {
     sending: BTreeMap<ReplicaId, Sending<N>>,
     receiving: Option<Receiving>,
+    /// The term in which the first of the staged parts arrived.
+    staging_term: Option<Term>,
     /// The last checkpoint that was reported to the Raft machine.
     told: LogIndex,
     /// The last progress of each peer that may hold up cleanup: the learners, the peers in
@@ -154,6 +156,7 @@ impl<N> Snapshots<N> {
         Self {
             sending: BTreeMap::new(),
             receiving: None,
+            staging_term: None,
             told: checkpointed,
             last_progress: BTreeMap::new(),
             applied_bytes: 0,
@@ -364,7 +367,15 @@ impl<S: ReplicatedState> Replica<S> {
         (content, last): (&[Command], bool),
     ) -> Result<(), StateError> {
         self.snapshots.receiving = None;
+        let term = Some(self.group.term());
+        if part == 0 {
+            self.snapshots.staging_term = term;
+        }
         let staged = match content {
+            // The parts of another leader would not fit those that are staged.
+            _ if !S::HAS_CANONICAL_SNAPSHOTS && self.snapshots.staging_term != term => {
+                Staging::Refused
+            }
             [content] => self.state.stage(part, content)?,
             _ => Staging::Refused, // Not from a correct peer.
         };

@@ -197,6 +197,10 @@ pub trait ReplicatedState:
         true
     }
 
+    /// Whether the snapshots of all replicas at one index have the same parts. If not, a transfer
+    /// starts over under a new leader.
+    const HAS_CANONICAL_SNAPSHOTS: bool = true;
+
     /// Stages the next part of another replica's snapshot. Part 0 discards any earlier parts.
     /// Staging does not change the state in use.
     ///
@@ -219,7 +223,8 @@ pub trait ReplicatedState:
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError>;
 }
 
-/// A snapshot that is being sent to another replica. Equal states must produce equal parts.
+/// A snapshot that is being sent to another replica. Equal states must produce equal parts, unless
+/// [`ReplicatedState::HAS_CANONICAL_SNAPSHOTS`] is false.
 pub trait StateSnapshot {
     /// Returns the next part, and whether it is the last one. Even an empty state has one part.
     ///

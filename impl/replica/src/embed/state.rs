@@ -181,6 +181,8 @@ impl<M: StateMachine> machine::StateMachine for Embedded<M> {
 
 impl<M: StateMachine> ReplicatedState for Embedded<M> {
     type Snapshot = SentState<ViewSnapshot>;
+    /// Equal states may be encoded differently, by a `HashMap` or by two releases.
+    const HAS_CANONICAL_SNAPSHOTS: bool = false;
 
     fn advance(
         &mut self,

@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, ELECTION_TIMEOUT, HEARTBEAT, Link};
 use ringleader_core::group::{Change, ChangeRefusal, Timer};
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::{Event, Outcome, Refusal};
 use ringleader_wire::Command;
@@ -82,6 +82,23 @@ fn a_resumed_add_skips_the_staged_parts_a_few_at_a_time() {
     assert_learner_has_the_state(&mut cluster);
     assert_eq!(cluster.parts_sent, [0].into_iter().chain(20..30).collect::<Vec<_>>());
     assert!(cluster.most_parts_read <= 4, "{} parts in one call", cluster.most_parts_read);
+}
+
+#[test]
+fn a_new_leader_does_not_continue_a_snapshot_that_it_may_encode_differently() {
+    let mut cluster = filled(Link::FAST);
+    cluster.change(Change::Add(LEARNER));
+    while cluster.parts_sent.len() < 5 {
+        cluster.idle(1);
+    }
+    cluster.change(Change::Remove(LEARNER));
+    cluster.step(0, Event::Transfer { id: RequestId(u64::MAX), to: ReplicaId(1) });
+    cluster.leader = 1;
+    cluster.idle(4 * HEARTBEAT);
+    cluster.parts_sent.clear();
+    cluster.change(Change::Add(LEARNER));
+    assert_learner_has_the_state(&mut cluster);
+    assert!(cluster.parts_sent.ends_with(&[1, 2, 3, 4, 5, 6, 7, 8, 9]), "{:?}", cluster.parts_sent);
 }
 
 /// The copy lasts for 400 writes, four times as many as the leader would wait for a stalled

@@ -92,6 +92,7 @@ impl StateSnapshot for Copied {
 
 impl ReplicatedState for List {
     type Snapshot = Copied;
+    const HAS_CANONICAL_SNAPSHOTS: bool = false;
 
     fn read(&self, _query: &Command) -> Result<Command, StateError> {
         Ok(append(self.values.len() as u64))
