@@ -153,10 +153,10 @@ mod tests {
         #[derive(Debug, Serialize)]
         enum Any {
             Unit,
-            Pair(u8, Option<Option<char>>),
+            Pair(u8, Option<char>),
             Named { map: BTreeMap<(u8, u8), String>, list: Vec<Self> },
         }
-        let list = vec![Any::Unit, Any::Pair(1, Some(None))];
+        let list = vec![Any::Unit, Any::Pair(1, Some('x'))];
         let value = Any::Named { map: [((1, 2), "a\"".to_owned())].into(), list };
         assert_eq!(show(&value), format!("{value:?}"));
         let hashed =

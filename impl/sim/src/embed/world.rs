@@ -12,7 +12,7 @@ use super::{Coverage, Failure};
 use crate::conditions::MS;
 use crate::queue::Queue;
 use crate::random::Random;
-use crate::violation::Violation;
+use crate::violation::{UNDECIDED, Violation};
 use ringleader_core::group::Change;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_core::quorum::ReplicaSet;
@@ -105,7 +105,9 @@ pub(super) fn run_check<'a>(
     let mut scripted = Scripted::new(description, reached);
     let world = new_world(seed, &subject, ((Vec::new(), queries), Some(description)), coverage);
     world.and_then(|mut it| it.run(Some(&mut scripted))).map_err(|violation| {
-        let diagram = scripted.story.draw(&violation.check);
+        let is_decided = violation.check != UNDECIDED;
+        let diagram =
+            if is_decided { scripted.story.draw(&violation.check) } else { String::new() };
         Failure::new(violation, Some(seed), diagram)
     })
 }
