@@ -49,7 +49,7 @@ pub mod generate;
 pub mod search;
 pub mod spec;
 
-pub use check::{Adjustable, Family};
+pub use check::{Adjustable, Assumption, Family};
 pub use spec::{Fairness, Parameters, Spec, Tier};
 pub use stateright::{self, Model, Property};
 

@@ -93,14 +93,19 @@ fn picture(trace: &Trace) -> String {
     }
     let mut picture = vec![heading, Line::with_lifelines(trace.nodes)];
     let (stem, cycle) = trace.parts();
+    let draw = |picture: &mut Vec<Line>, number: usize, step: &Step| {
+        let stops = |it: &Step| it.node == step.node && it.is_stop();
+        let has_stopped = step.from.is_some() && trace.steps[..number - 1].iter().any(stops);
+        draw_step(picture, trace.nodes, (number, step), has_stopped);
+    };
     for (number, step) in (1..).zip(stem) {
-        draw_step(&mut picture, trace.nodes, number, step);
+        draw(&mut picture, number, step);
     }
     if !cycle.is_empty() {
         let first = picture.len();
         picture.push(Line::with_lifelines(trace.nodes));
         for (number, step) in (stem.len() + 1..).zip(cycle) {
-            draw_step(&mut picture, trace.nodes, number, step);
+            draw(&mut picture, number, step);
         }
         picture.push(Line::with_lifelines(trace.nodes));
         picture[first..].iter_mut().for_each(|line| line.put(CYCLE, "│"));
@@ -113,7 +118,13 @@ fn picture(trace: &Trace) -> String {
     text + &end
 }
 
-fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
+/// Draws one step. If its node `has_stopped`, a message to it is crossed out.
+fn draw_step(
+    picture: &mut Vec<Line>,
+    nodes: u8,
+    (number, step): (usize, &Step),
+    has_stopped: bool,
+) {
     let width = if nodes == 1 { ONLY_COLUMN } else { COLUMN };
     let beside = |at: usize, parts: Vec<String>| {
         parts.into_iter().map(move |part| {
@@ -133,7 +144,7 @@ fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
             } else {
                 format!("│◀{shaft}┤")
             };
-            line.put(left, &arrow);
+            line.put(left, &if has_stopped { arrow.replace(['▶', '◀'], "✕") } else { arrow });
         }
         _ => {
             rest = wrap(&step.what, width - 3);

@@ -15,9 +15,9 @@
 //! ```
 
 use crate::diagram::wrap;
-use crate::{Step, Trace, count_steps};
+use crate::{COPY, Step, Trace, count_steps};
 use maud::Render;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
 /// The distance between two lifelines, in pixels.
@@ -62,6 +62,14 @@ struct Sent {
     what: String,
     /// The vertical position at which the message was sent.
     at: usize,
+    /// Whether an equal message has arrived since. It may have been this one.
+    has_arrived: bool,
+}
+
+impl Sent {
+    fn is_delivered_by(&self, step: &Step) -> bool {
+        (Some(self.from), self.to, &*self.what) == (step.from, step.node, step.message())
+    }
 }
 
 /// An SVG picture under construction.
@@ -73,6 +81,8 @@ struct Picture {
     down: usize,
     /// The messages that have been sent but have not arrived yet.
     open: VecDeque<Sent>,
+    /// The vertical position at which each stopped node's lifeline ends.
+    stopped: BTreeMap<u8, usize>,
 }
 
 /// Renders the whole page. `about` describes the model, and `verdict` gives the result for the
@@ -113,8 +123,8 @@ pub fn svg_so_far(trace: &Trace) -> String {
 }
 
 fn draw(trace: &Trace) -> Picture {
-    let (arrows, words, open) = Default::default();
-    let mut picture = Picture { nodes: trace.nodes, arrows, words, down: 2 * LINE, open };
+    let (arrows, words, open, stopped) = Default::default();
+    let mut picture = Picture { nodes: trace.nodes, arrows, words, down: 2 * LINE, open, stopped };
     let (stem, cycle) = trace.parts();
     for (number, step) in (1..).zip(stem) {
         picture.step(number, step);
@@ -125,6 +135,10 @@ fn draw(trace: &Trace) -> Picture {
     }
     if !cycle.is_empty() {
         picture.close_cycle(top);
+        // What is in flight at the end of the cycle arrives in its next round.
+        for step in cycle.iter().filter(|it| !picture.stopped.contains_key(&it.node)) {
+            picture.open.iter_mut().for_each(|it| it.has_arrived |= it.is_delivered_by(step));
+        }
     }
     picture
 }
@@ -136,6 +150,9 @@ impl Picture {
         match step.from {
             Some(from) if from != step.node => self.arrive(from, step),
             _ => self.mark(step),
+        }
+        if step.is_stop() {
+            self.stopped.entry(step.node).or_insert(y - 4);
         }
         for note in &step.notes {
             self.note(step.node, note);
@@ -155,17 +172,36 @@ impl Picture {
     /// Draws the arrival of the oldest matching message. If there is none, as for a duplicate
     /// delivery, the arrow starts at the current position.
     fn arrive(&mut self, from: u8, step: &Step) {
-        let like = |sent: &Sent| (sent.from, sent.to, &sent.what) == (from, step.node, &step.what);
-        let position = self.open.iter().position(like);
-        let left = position.and_then(|it| self.open.remove(it)).map_or(self.down, |it| it.at);
-        self.arrow("sent", (lifeline(from), left), (lifeline(step.node), self.down));
+        let position = self.open.iter().position(|it| it.is_delivered_by(step));
+        let left = position.map_or(self.down, |it| self.open[it].at);
+        if let Some(position) = position.filter(|_| !step.what.ends_with(COPY)) {
+            self.open.remove(position);
+        }
+        if self.stopped.contains_key(&step.node) {
+            self.lose((from, left), (step.node, self.down));
+        } else {
+            self.open.iter_mut().for_each(|it| it.has_arrived |= it.is_delivered_by(step));
+            self.arrow("sent", (lifeline(from), left), (lifeline(step.node), self.down));
+        }
         self.down += LINE;
         self.text("message", step.node, &step.what);
     }
 
+    /// Draws a message that is crossed out before it reaches its receiver.
+    fn lose(&mut self, (from, left): (u8, usize), (to, at): (u8, usize)) {
+        self.arrow("lost", (lifeline(from), left), (short_of(from, to), at));
+        self.words.push_str(&cross("struck", (short_of(from, to), at), 4));
+    }
+
     fn mark(&mut self, step: &Step) {
+        let is_lost = |it: &Sent| {
+            it.to == step.node && step.what == format!("lost: {} from {}", it.what, it.from)
+        };
+        if let Some(lost) = self.open.iter().position(is_lost).and_then(|it| self.open.remove(it)) {
+            self.lose((lost.from, lost.at), (lost.to, self.down));
+        }
         let (x, y) = (lifeline(step.node), self.down);
-        let shape = if step.what.starts_with("crashes") {
+        let shape = if step.what.starts_with("crashes") || step.is_stop() {
             cross("crash", (x, y), 7)
         } else if step.what.ends_with("is durable") {
             let (x, y) = (x - 5, y - 5);
@@ -183,7 +219,8 @@ impl Picture {
             self.text("message", id, note);
             // The arrows start on a separate line below the note's text.
             let at = self.down - 3;
-            let leaves = |to: u8| Sent { from: id, to, what: what.to_owned(), at };
+            let leaves =
+                |to: u8| Sent { from: id, to, what: what.to_owned(), at, has_arrived: false };
             let receivers = receivers.into_iter().filter(|to| *to < self.nodes);
             self.open.extend(receivers.map(leaves));
             self.down += LINE * 2 / 3;
@@ -197,11 +234,11 @@ impl Picture {
     fn finish(mut self, has_ended: bool) -> String {
         // If the run has ended, any message that is still in flight was lost or is too late to
         // matter.
-        for Sent { from, to, at, .. } in std::mem::take(&mut self.open) {
-            let end = if from < to { lifeline(to) - SHORT } else { lifeline(to) + SHORT };
-            self.arrow(if has_ended { "lost" } else { "sent" }, (lifeline(from), at), (end, at));
-            if has_ended {
-                self.words.push_str(&cross("struck", (end, at), 4));
+        for Sent { from, to, at, has_arrived, .. } in std::mem::take(&mut self.open) {
+            if has_ended && !has_arrived {
+                self.lose((from, at), (to, at));
+            } else {
+                self.arrow("sent", (lifeline(from), at), (short_of(from, to), at));
             }
         }
         let (width, height) = (lifeline(self.nodes), self.down + LINE);
@@ -213,11 +250,11 @@ impl Picture {
              <rect class=\"ground\" width=\"{width}\" height=\"{height}\"/>\n"
         );
         for node in 0..self.nodes {
-            let x = lifeline(node);
+            let (x, end) = (lifeline(node), self.stopped.get(&node).copied().unwrap_or(height));
             let _ = writeln!(
                 text,
                 "<text x=\"{}\" y=\"{LINE}\">node {node}</text><line class=\"life\" x1=\"{x}\" \
-                 y1=\"{}\" x2=\"{x}\" y2=\"{height}\"/>",
+                 y1=\"{}\" x2=\"{x}\" y2=\"{end}\"/>",
                 x - 18,
                 LINE + 6
             );
@@ -257,6 +294,11 @@ fn cross(class: &str, (x, y): (usize, usize), arm: usize) -> String {
     )
 }
 
+/// Returns the horizontal position at which a message ends that has not arrived.
+fn short_of(from: u8, to: u8) -> usize {
+    if from < to { lifeline(to) - SHORT } else { lifeline(to) + SHORT }
+}
+
 fn lifeline(node: u8) -> usize {
     MARGIN + usize::from(node) * COLUMN
 }
@@ -271,6 +313,24 @@ fn sends(note: &str) -> Option<(Vec<u8>, &str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_message_that_no_running_node_gets_is_lost() {
+        let step =
+            |node, from, what: &str| Step { node, from, what: what.into(), notes: Vec::new() };
+        let send = || Step { notes: vec!["sends to 1: Ping".into()], ..step(0, None, "pings") };
+        let lost = |steps: &[Step], stem| {
+            let (model, property) = Default::default();
+            let mut trace = Trace { version: 1, model, nodes: 2, property, steps: steps.to_vec() };
+            trace.close_lasso(stem);
+            svg(&trace).matches("<line class=\"lost\"").count()
+        };
+        let (gets, copy) = (step(1, Some(0), "Ping"), step(1, Some(0), "Ping (a copy)"));
+        assert_eq!(lost(&[send(), gets.clone(), send()], 1), 0);
+        assert_eq!(lost(&[send(), send(), copy, gets.clone()], 4), 0);
+        assert_eq!(lost(&[send(), step(1, None, "lost: Ping from 0"), send(), gets.clone()], 0), 1);
+        assert_eq!(lost(&[step(1, None, crate::STOP), send(), gets], 1), 1);
+    }
 
     /// Renders a trace in which two messages are sent, one arrives and one is lost, a write becomes
     /// durable, and a node crashes. Compares the page with `tests/story.html`, or rewrites that

@@ -33,6 +33,11 @@ pub const STEPS_MAX: usize = 100_000;
 /// The prefix of a note that is about more than its step's node. A diagram draws it across all columns.
 pub const ASIDE: &str = "· ";
 
+/// The end of the name of a step in which a message arrives, and also stays in the network.
+pub const COPY: &str = " (a copy)";
+/// The name of the step in which a node stops for good.
+pub const STOP: &str = "stops for good";
+
 /// The prefix of a lasso's last step, which is followed by the number of the cycle's first step.
 const BACK: &str = "↺ back to step ";
 /// The last step of a lasso without a cycle.
@@ -66,6 +71,27 @@ pub struct Step {
     /// Descriptions of the step's immediate effects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
+}
+
+impl Step {
+    /// Returns the message that this step delivers, without what its name says about the delivery.
+    #[must_use]
+    pub fn message(&self) -> &str {
+        let what = self.interrupted().map_or(&*self.what, |it| it.0);
+        what.strip_suffix(COPY).unwrap_or(what)
+    }
+
+    /// If a fault interrupts this step, returns the name of the whole step, and whether the node stops for good.
+    #[must_use]
+    pub fn interrupted(&self) -> Option<(&str, bool)> {
+        let before = |text, is_stop| Some((self.what.rsplit_once(text)?.0, is_stop));
+        before("; crashes before ", false).or_else(|| before("; stops before ", true))
+    }
+
+    /// Returns whether the node stops for good in this step.
+    fn is_stop(&self) -> bool {
+        self.what == STOP || self.interrupted().is_some_and(|it| it.1)
+    }
 }
 
 /// Formats the step on one line, with the node at which it happens and without its notes.
@@ -140,6 +166,16 @@ impl Trace {
         let what =
             if stem < self.steps.len() { format!("{BACK}{}", stem + 1) } else { STOPS.to_owned() };
         self.steps.push(Step { node: 0, from: None, what, notes: Vec::new() });
+    }
+
+    /// Puts steps before the first one.
+    pub fn prepend(&mut self, steps: &[Step]) {
+        let stem = self.lasso().map(|it| it.0.len());
+        self.steps.splice(..0, steps.iter().cloned());
+        if let Some(stem) = stem {
+            self.steps.pop();
+            self.close_lasso(stem + steps.len());
+        }
     }
 
     /// Returns the stem and the cycle, if the trace is a lasso. The cycle is empty if the run

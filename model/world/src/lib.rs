@@ -40,16 +40,20 @@ pub mod check;
 pub mod report;
 
 mod cluster;
+mod ghost;
+mod linearizable;
 mod process;
 mod runs;
 mod spec;
 mod world;
 
 pub use cluster::Cluster;
-pub use process::{Context, Hosted, Process, Setup};
+pub use ghost::{Ghost, GhostProperty, Recorded};
+pub use linearizable::{Access, Call, History, LINEARIZABLE, Object, Register};
+pub use process::{Context, Hosted, Process, Setup, Suspicion};
 pub use ringleader_engine::check::Reduction;
 pub use ringleader_engine::spec::NO_PANIC;
-pub use ringleader_engine::{self as engine, Adjustable, Tier, main};
+pub use ringleader_engine::{self as engine, Adjustable, Assumption, Tier, main};
 pub use spec::WorldSpec;
 pub use world::{ACTION_KINDS, Action, Bounds, Envelope, NO_HALT, NODES_MAX, State, World};
 pub use world::{clock, node, protocol};

@@ -1,5 +1,7 @@
 //! [`Process`]: a simple way to write a protocol, and its adapter to [`Machine`].
 
+use crate::ghost::Recorded;
+use crate::linearizable::Call;
 use crate::world::protocol::Explored;
 use ringleader_core::ids::{IoNumber, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
@@ -30,8 +32,12 @@ pub trait Process: Explored + Ord {
     fn actions(&self, node: &Context<Self>) -> Vec<Self::Action>;
     /// Takes one of [`Self::actions`].
     fn act(&mut self, action: Self::Action, node: &mut Context<Self>);
-    /// Handles a message, which may be late or a duplicate.
+    /// Handles a message, which may be late or a duplicate unless links are [ordered](crate::Cluster::ordered_links).
     fn receive(&mut self, from: u8, message: Self::Message, node: &mut Context<Self>);
+    /// Learns that the [failure detector](crate::Cluster::failure_detector) suspects `peer` of having stopped.
+    fn suspect(&mut self, _peer: u8, _node: &mut Context<Self>) {}
+    /// Learns that the failure detector no longer suspects `peer`, because it was wrong.
+    fn unsuspect(&mut self, _peer: u8, _node: &mut Context<Self>) {}
     /// Subtracts `elapsed` from every stored reading of [the clock](Context::now), saturating at 0.
     /// The checker moves the origin of time to the present after each step, so that the number of
     /// states stays finite.
@@ -54,13 +60,25 @@ pub struct Setup<C> {
     pub(crate) id: u8,
     nodes: u8,
     pub(crate) has_clock: bool,
+    /// Whether the checker runs the process, rather than a real program. Its writes are then durable within their step.
+    pub(crate) is_checked: bool,
+    pub(crate) is_ordered: bool,
     config: C,
+}
+
+/// What a failure detector tells a [`Hosted`] process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Suspicion {
+    /// The node that it is about.
+    pub peer: u8,
+    /// Whether that node is suspected from now on.
+    pub is_suspected: bool,
 }
 
 impl<C> Setup<C> {
     /// Creates the setup of node `id` in a cluster of `nodes` nodes.
     pub fn new(id: u8, nodes: u8, config: C) -> Self {
-        Self { id, nodes, has_clock: true, config }
+        Self { id, nodes, has_clock: true, is_checked: false, is_ordered: false, config }
     }
 }
 
@@ -72,6 +90,7 @@ pub struct Context<'n, T: Process> {
     sends: Vec<(u8, T::Message)>,
     to_itself: VecDeque<T::Message>,
     saved: Option<T::Durable>,
+    recorded: Vec<Recorded>,
     halted: Option<&'static str>,
 }
 
@@ -83,6 +102,7 @@ impl<'n, T: Process> Context<'n, T> {
             sends: Vec::new(),
             to_itself: VecDeque::new(),
             saved: None,
+            recorded: Vec::new(),
             halted: None,
         }
     }
@@ -143,14 +163,36 @@ impl<'n, T: Process> Context<'n, T> {
         self.saved = Some(durable);
     }
 
+    /// Adds an event to the cluster's [ghost state](crate::Cluster::ghost), whose type of events it must have. Does
+    /// nothing in a cluster without one, and in a real program.
+    pub fn record(&mut self, event: impl Explored) {
+        self.recorded.extend(self.setup.is_checked.then(|| Recorded::new(event)));
+    }
+
+    /// Records that a client begins an operation, for a [linearizable](crate::Cluster::linearizable) cluster. `id` names
+    /// it among the open operations. If one with this id is still open, its outcome stays unknown.
+    pub fn invoke(&mut self, id: u8, operation: impl Explored) {
+        self.record(Call { id, is_end: false, value: Recorded::new(operation) });
+    }
+
+    /// Records that the open operation `id` returns `output` to its client. Any node may do that, but only once.
+    pub fn complete(&mut self, id: u8, output: impl Explored) {
+        self.record(Call { id, is_end: true, value: Recorded::new(output) });
+    }
+
     /// Reports that something impossible has happened. The check then fails with [`NO_HALT`](crate::NO_HALT).
     pub fn halt(&mut self, invariant: &'static str) {
         self.halted.get_or_insert(invariant);
     }
 
     /// Ends a step, and converts its sends, save or halt into effects. `written` is the number of
-    /// the node's latest write.
-    fn finish(mut self, process: &mut T, written: &mut IoNumber, effects: &mut Effects<Hosted<T>>) {
+    /// the node's latest write, for which the messages wait unless it `is_instant`.
+    fn finish(
+        mut self,
+        process: &mut T,
+        (written, is_instant): (&mut IoNumber, bool),
+        effects: &mut Effects<Hosted<T>>,
+    ) {
         for _ in 0..OWN_MESSAGES_MAX {
             let Some(message) = self.to_itself.pop_front() else { break };
             process.receive(self.id(), message, &mut self);
@@ -158,6 +200,7 @@ impl<'n, T: Process> Context<'n, T> {
         if !self.to_itself.is_empty() {
             self.halt("a node sends messages to itself without end");
         }
+        self.recorded.into_iter().for_each(|it| effects.push(Effect::Ask(it)));
         if let Some(invariant) = self.halted {
             return effects.push(Effect::Halt { invariant });
         }
@@ -166,7 +209,11 @@ impl<'n, T: Process> Context<'n, T> {
             effects.push(Effect::Write { io: *written, write });
         }
         for (to, message) in self.sends {
-            effects.send(ReplicaId(to), message, *written);
+            effects.send(
+                ReplicaId(to),
+                message,
+                if is_instant { IoNumber::NONE } else { *written },
+            );
         }
     }
 }
@@ -207,8 +254,8 @@ impl<T: Process> Machine for Hosted<T> {
     type Timer = ();
     type Write = T::Durable;
     type Durable = T::Durable;
-    type Ask = ();
-    type Told = ();
+    type Ask = Recorded;
+    type Told = Suspicion;
 
     fn fold(durable: &mut T::Durable, write: &T::Durable) {
         durable.clone_from(write);
@@ -222,7 +269,7 @@ impl<T: Process> Machine for Hosted<T> {
     ) -> Self {
         let (mut node, mut written) = (Context::new(setup, now), IoNumber::NONE);
         let mut process = T::start(disk.durable, &mut node);
-        node.finish(&mut process, &mut written, effects);
+        node.finish(&mut process, (&mut written, setup.is_ordered), effects);
         Self { process, setup: setup.clone(), written }
     }
 
@@ -233,9 +280,13 @@ impl<T: Process> Machine for Hosted<T> {
             Input::Request { request, .. } if self.actions(now).contains(&request) => {
                 self.process.act(request, &mut node);
             }
-            Input::Request { .. } | Input::Timer(()) | Input::Persisted(_) | Input::Told(()) => {}
+            Input::Told(Suspicion { peer, is_suspected: true }) => {
+                self.process.suspect(peer, &mut node);
+            }
+            Input::Told(Suspicion { peer, .. }) => self.process.unsuspect(peer, &mut node),
+            Input::Request { .. } | Input::Timer(()) | Input::Persisted(_) => {}
         }
-        node.finish(&mut self.process, &mut self.written, effects);
+        node.finish(&mut self.process, (&mut self.written, self.setup.is_checked), effects);
     }
 
     fn rebase(&mut self, now: Tick, io: IoNumber) {

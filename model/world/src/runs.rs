@@ -9,6 +9,10 @@
 //! A crash or a stop can happen in the middle of a step: after the node has received a message, or
 //! after its write and before some of its sends. On a lossy network, that is equivalent to losing
 //! those messages. On a reliable network, such an [`Interruption`] is a separate step.
+//!
+//! If messages are *eventually timely*, a fair step ends all loss and duplication. From then on, whatever fair step is
+//! possible after a time step is *due*, and time waits until none is. Nothing becomes due in between, so time never
+//! stands still.
 
 use crate::report::counterexample::{SENDS, name, tell};
 use crate::world::node::NodeEvent;
@@ -18,17 +22,29 @@ use ringleader_core::machine::Machine;
 use ringleader_engine::search::{Explore, JournalError};
 use ringleader_engine::spec::{Builder, Journal};
 use ringleader_engine::{Fairness, Spec};
-use ringleader_trace::Step;
+use ringleader_trace::{COPY, Step};
 use stateright::Model;
 use std::fmt;
 use std::sync::Arc;
 
 pub(crate) type Request<P> = <<P as Protocol>::Machine as Machine>::Request;
 
+/// The name of the step from which on messages are timely.
+pub(crate) const TIMELY: &str = "from here on, messages are timely";
+
+/// A state of a run.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct RunState {
+    pub(crate) world: State,
+    /// Once messages are timely, the sorted fairness classes of the steps for which time waits.
+    due: Option<Box<[Fairness]>>,
+}
+
 /// The assumptions about the environment when properties of runs are checked.
 #[derive(Clone)]
 pub(crate) struct Assumptions<P: Protocol> {
     pub(crate) is_lossy: bool,
+    pub(crate) becomes_timely: bool,
     /// Returns whether a request is eventually made at a node if it stays possible there.
     pub(crate) is_fair: fn(u8, &Request<P>) -> bool,
 }
@@ -47,6 +63,8 @@ enum Fate {
     Arrives,
     Duplicated,
     Lost,
+    /// No action is taken, but messages are timely from here on.
+    Timely,
 }
 
 pub(crate) struct Move {
@@ -73,6 +91,7 @@ impl fmt::Debug for Move {
             Fate::Plain | Fate::Arrives => self.action.fmt(f),
             Fate::Duplicated => f.write_str("Duplicate"),
             Fate::Lost => f.write_str("Lose"),
+            Fate::Timely => f.write_str("Timely"),
         }
     }
 }
@@ -87,7 +106,9 @@ impl Move {
                     | Action::Pause(_)
                     | Action::Cut(..)
                     | Action::Stop(_)
-                    | Action::RunAhead(_)
+                    | Action::RunAhead(..)
+                    | Action::Lose { .. }
+                    | Action::Detect { is_wrong: true, .. }
             )
     }
 }
@@ -101,6 +122,7 @@ impl<P: Protocol> Runs<P> {
         add: impl FnOnce(Builder<Self>) -> Builder<Self>,
     ) -> Spec {
         world.set_properties(Vec::new());
+        world.has_all_rates = true;
         let (nodes, world) = (world.protocol().nodes(), Arc::new(world));
         let builder = Spec::new(name, "", Self { world: Arc::clone(&world), assumptions })
             .exact_hash()
@@ -112,18 +134,22 @@ impl<P: Protocol> Runs<P> {
     }
 
     /// Evaluates a function of the protocol on a snapshot of `state`.
-    pub(crate) fn ask<T>(&self, state: &State, ask: &dyn Fn(&P, &Snapshot<'_, P>) -> T) -> T {
+    pub(crate) fn ask<T>(&self, state: &RunState, ask: &dyn Fn(&P, &Snapshot<'_, P>) -> T) -> T {
         ask(self.world.protocol(), &self.snapshot(state))
     }
 
-    pub(crate) fn snapshot(&self, state: &State) -> Snapshot<'_, P> {
-        self.world.snapshot(state)
+    pub(crate) fn snapshot(&self, state: &RunState) -> Snapshot<'_, P> {
+        self.world.snapshot(&state.world)
     }
 
     fn fairness(&self, state: &State, action: &Action) -> Fairness {
         let weak_if = |is_fair: bool, class| if is_fair { class } else { Fairness::NONE };
         match (action, self.world.node_event(state, action)) {
-            (Action::Pass(_), _) => Fairness::weak("time"),
+            (Action::Pass(_) | Action::Drift(_), _) => Fairness::weak("time"),
+            (Action::Detect { is_wrong: false, .. }, _) => Fairness::weak(action),
+            (Action::Deliver { from, to, .. }, _) if self.world.is_ordered() => {
+                Fairness::strong(("link", from, to))
+            }
             (&Action::Hear { from, to }, _) => {
                 let (nodes, is_running) =
                     (self.world.nodes_of(state), !self.world.has_stopped(state, from));
@@ -233,10 +259,63 @@ impl<P: Protocol> Runs<P> {
         format!("{node}: {what}")
     }
 
-    fn narrate(&self, state: &State, it: &Move) -> Step {
+    /// Returns the sorted fairness classes of the steps that can change a state, except for time steps. An ordered link
+    /// is listed once for each of its messages.
+    fn pending(&self, state: &State) -> Vec<Fairness> {
+        let (mut actions, mut classes) = (Vec::new(), Vec::new());
+        self.world.actions(state, &mut actions);
+        for action in actions.iter().filter(|it| it.subject().is_some()) {
+            let class = self.fairness(state, action);
+            if class != Fairness::NONE
+                && self.after(state, action, self.ordinary_fate(action)).is_some()
+            {
+                let mut count = 1;
+                if let Action::Deliver { from, to, .. } = *action
+                    && self.world.is_ordered()
+                {
+                    count = self.world.queue(state, from, to).len();
+                }
+                classes.extend(std::iter::repeat_n(class, count));
+            }
+        }
+        classes.sort_unstable();
+        classes
+    }
+
+    /// Returns the fate of an action without a fault. With prompt clocks or ordered links, the world itself delivers each
+    /// message once.
+    fn ordinary_fate(&self, action: &Action) -> Fate {
+        let is_exact = self.world.protocol().clocks().is_prompt() || self.world.is_ordered();
+        if matches!(action, Action::Deliver { .. }) && !is_exact {
+            Fate::Arrives
+        } else {
+            Fate::Plain
+        }
+    }
+
+    /// Returns the steps that are due in `next`, which a move leads to from a state in which `due` were.
+    fn still_due(&self, due: &[Fairness], it: &Move, next: &State) -> Box<[Fairness]> {
+        if matches!(it.action, Action::Pass(_) | Action::Drift(_)) {
+            return self.pending(next).into();
+        }
+        let mut due = due.to_vec();
+        if let Some(at) = due.iter().position(|class| *class == it.fairness) {
+            due.remove(at);
+        }
+        if !due.is_empty() {
+            let pending = self.pending(next);
+            due.retain(|it| pending.contains(it));
+        }
+        due.into()
+    }
+
+    fn narrate(&self, RunState { world: state, .. }: &RunState, it: &Move) -> Step {
+        if it.fate == Fate::Timely {
+            return Step { node: 0, from: None, what: TIMELY.to_owned(), notes: Vec::new() };
+        }
         let mut step = tell(&self.world, state, &it.action);
         match (it.fate, step.from) {
-            (Fate::Duplicated, _) => step.what.push_str(" (a copy)"),
+            (Fate::Duplicated, _) => step.what.push_str(COPY),
             (Fate::Lost, Some(from)) if it.interruption.is_none() => {
                 let what = format!("lost: {} from {from}", step.what);
                 step = Step { node: step.node, from: None, what, notes: Vec::new() };
@@ -276,47 +355,60 @@ impl<P: Protocol> Runs<P> {
 }
 
 impl<P: Protocol> Model for Runs<P> {
-    type State = State;
+    type State = RunState;
     type Action = Move;
 
-    fn init_states(&self) -> Vec<State> {
-        vec![self.world.started()]
+    fn init_states(&self) -> Vec<RunState> {
+        vec![RunState { world: self.world.started(), due: None }]
     }
 
-    fn actions(&self, state: &State, moves: &mut Vec<Move>) {
-        let (mut actions, is_prompt) = (Vec::new(), self.world.protocol().clocks().is_prompt());
+    fn actions(&self, RunState { world: state, due }: &RunState, moves: &mut Vec<Move>) {
+        let (mut actions, is_lossy) = (Vec::new(), self.assumptions.is_lossy && due.is_none());
         self.world.actions(state, &mut actions);
-        for action in actions {
-            let fairness = self.fairness(state, &action);
-            let with = |fate, fairness| Move {
-                action: action.clone(),
-                fate,
-                fairness,
-                interruption: None,
-            };
-            // With prompt clocks, the world delivers each message exactly once.
-            if !matches!(action, Action::Deliver { .. }) || is_prompt {
-                moves.push(with(Fate::Plain, fairness));
-                continue;
-            }
-            moves.extend([with(Fate::Arrives, fairness), with(Fate::Duplicated, Fairness::NONE)]);
-            moves.extend(self.assumptions.is_lossy.then(|| with(Fate::Lost, Fairness::NONE)));
+        if due.as_ref().is_some_and(|it| !it.is_empty()) {
+            actions.retain(|it| !matches!(it, Action::Pass(_) | Action::Drift(_)));
         }
-        if !self.assumptions.is_lossy && !is_prompt {
+        let with = |action: &Action, fate, fairness| Move {
+            action: action.clone(),
+            fate,
+            fairness,
+            interruption: None,
+        };
+        for action in &actions {
+            let fate = self.ordinary_fate(action);
+            moves.push(with(action, fate, self.fairness(state, action)));
+            if fate == Fate::Arrives {
+                moves.extend(due.is_none().then(|| with(action, Fate::Duplicated, Fairness::NONE)));
+                moves.extend(is_lossy.then(|| with(action, Fate::Lost, Fairness::NONE)));
+            }
+        }
+        if !is_lossy && !self.world.protocol().clocks().is_prompt() && !self.world.is_ordered() {
             let interrupted: Vec<_> =
                 moves.iter().flat_map(|it| self.interruptions(state, it)).collect();
             moves.extend(interrupted);
         }
+        if self.assumptions.becomes_timely && due.is_none() {
+            moves.push(with(&Action::LoseAll, Fate::Timely, Fairness::weak(TIMELY)));
+        }
     }
 
-    fn next_state(&self, state: &State, it: Move) -> Option<State> {
-        if let Some(Interruption { fault, unsent }) = it.interruption.as_deref() {
-            let cut = self.interrupted(state, &it, unsent);
-            return Some(fault.as_ref().and_then(|it| self.world.moved(&cut, it)).unwrap_or(cut));
+    fn next_state(&self, RunState { world: state, due }: &RunState, it: Move) -> Option<RunState> {
+        if it.fate == Fate::Timely {
+            return Some(RunState { world: state.clone(), due: Some(Box::default()) });
         }
-        // As in TLC, a node that can act is not deadlocked, even if its action changes nothing.
-        let is_own = matches!(it.action, Action::Ask(..) | Action::Fire(..) | Action::Chore(..));
-        self.after(state, &it.action, it.fate).or_else(|| is_own.then(|| state.clone()))
+        let world = if let Some(Interruption { fault, unsent }) = it.interruption.as_deref() {
+            let cut = self.interrupted(state, &it, unsent);
+            fault.as_ref().and_then(|it| self.world.moved(&cut, it)).unwrap_or(cut)
+        } else {
+            // As in TLC, a node that can act is not deadlocked, even if its action changes nothing. A time step that
+            // changes nothing still makes other steps due.
+            let is_own =
+                matches!(it.action, Action::Ask(..) | Action::Fire(..) | Action::Chore(..));
+            let is_tick = due.is_some() && matches!(it.action, Action::Pass(_));
+            let counts = || is_own || is_tick && !self.pending(state).is_empty();
+            self.after(state, &it.action, it.fate).or_else(|| counts().then(|| state.clone()))?
+        };
+        Some(RunState { due: due.as_ref().map(|due| self.still_due(due, &it, &world)), world })
     }
 }
 

@@ -1,6 +1,6 @@
 //! [`Adjustable`]: a model whose bounds can be set on the command line.
 
-use super::{Listed, Options, Progress, ReplayError, Replayed, Report};
+use super::{Listed, Options, Progress, ReplayError, Replayed, Report, Vocabulary};
 use crate::Tier;
 use crate::search::{RandomWalk, WalkReport};
 use crate::spec::{Parameter, Parameters, Remake};
@@ -92,6 +92,8 @@ impl Listed for Adjustable {
         fn roam(how: RandomWalk, progress: &mut dyn FnMut(u64)) -> (WalkReport, Option<(&'static str, Trace)>);
         fn replay(trace: &Trace) -> Result<Replayed, ReplayError>;
         fn is_example(trace: &Trace) -> bool;
+        fn locate(trace: &Trace, steps: usize) -> Result<Vec<usize>, ReplayError>;
+        fn vocabulary() -> Option<Vocabulary>;
         fn explore(address: SocketAddr) -> ();
     }
 

@@ -90,6 +90,19 @@ pub trait Listed {
     ///
     /// If the address cannot be used.
     fn explore(&self, address: SocketAddr);
+    /// Returns the way through the explorer to the state after `steps` steps of a trace: the position of an initial
+    /// state, and then that of each action.
+    ///
+    /// # Errors
+    ///
+    /// If a step is not possible at its position in the trace.
+    fn locate(&self, _trace: &Trace, _steps: usize) -> Result<Vec<usize>, ReplayError> {
+        Ok(Vec::new())
+    }
+    /// Returns the types of the model's actions and messages.
+    fn vocabulary(&self) -> Option<Vocabulary> {
+        None
+    }
     /// Returns the names of the model's `sometimes` properties.
     fn situations(&self) -> Vec<&'static str> {
         Vec::new()
@@ -116,6 +129,15 @@ pub trait Listed {
     fn pinned_at(&self) -> Option<&'static Location<'static>> {
         None
     }
+}
+
+/// The types whose variants a model's coverage counts.
+#[derive(Clone)]
+pub struct Vocabulary {
+    /// The place in the source where the model is built.
+    pub place: &'static Location<'static>,
+    /// The prefix of a type's names in the coverage, and the type's name.
+    pub types: Vec<(&'static str, &'static str)>,
 }
 
 /// Why a trace cannot be replayed.

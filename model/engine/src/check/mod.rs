@@ -9,9 +9,9 @@ mod specs;
 mod walks;
 
 pub use crate::search::limits::Resource;
-pub use crate::search::options::{Engine, Options, Reduction};
+pub use crate::search::options::{Assumption, Engine, Options, Reduction};
 pub use adjustable::Adjustable;
 pub(crate) use family::AND;
 pub use family::{Combination, Family, Feature};
-pub use listed::{Listed, ReplayError, Replayed};
+pub use listed::{Listed, ReplayError, Replayed, Vocabulary};
 pub use report::{Progress, Report, Verdict, cpu_since, cpu_time};

@@ -1,8 +1,8 @@
 //! Checks, samples and replays a [`Spec`].
 
 use super::{
-    Engine, Listed, Options, Progress, ReplayError, Replayed, Report, Resource, Verdict, cpu_since,
-    cpu_time,
+    Engine, Listed, Options, Progress, ReplayError, Replayed, Report, Resource, Verdict,
+    Vocabulary, cpu_since, cpu_time,
 };
 use crate::search::fingerprint::{Width, collision_odds};
 use crate::search::random::Random;
@@ -21,10 +21,10 @@ const WALK_STEPS_MAX: usize = 1_000;
 
 fn by_own_engine(spec: &Spec, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
     let mut options = options.clone();
-    let Options { property, symmetry, depth_max, distrusts_hash, .. } = options;
+    let Options { property, symmetry, depth_max, .. } = options;
+    let forms = if spec.is_by_debug(&options) { "" } else { "; by `Hash` alone" };
     if let Some(at) = &mut options.checkpoint {
         let names = if symmetry { "" } else { "; symmetry off" };
-        let forms = if distrusts_hash { "; by `Debug`" } else { "" };
         let depth = depth_max.map_or_default(|it| format!("; to depth {it}"));
         at.identity = format!("{}: {}; {property:?}{names}{forms}{depth}", spec.name, spec.bounds);
     }
@@ -40,6 +40,31 @@ fn by_own_engine(spec: &Spec, options: &Options<'_>, progress: &mut dyn FnMut(Pr
             Report { elapsed, bytes_max: Some(bytes_max), ..report }
         }
         Err(error) => Report::empty(Verdict::Unusable { why: error.to_string() }),
+    }
+}
+
+/// Checks the runs that begin with the first `count` steps of a trace.
+fn check_from(
+    spec: &Spec,
+    (trace, count): (&Trace, usize),
+    options: &Options<'_>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, String> {
+    let rerun = spec.rerun(trace).map_err(|it| replay_error(trace, it).to_string())?;
+    let positions = rerun.positions.get(..=count).ok_or("no run goes on after a panic")?;
+    let options = Options { from: None, engine: Engine::Own, ..options.clone() };
+    let mut report = Listed::check(&spec.beginning_after(positions), &options, progress);
+    if let Verdict::Violated { trace, .. } = &mut report.verdict {
+        trace.prepend(&rerun.trace.steps[..count]);
+    }
+    Ok(report)
+}
+
+fn replay_error(trace: &Trace, (at, possible): (usize, Vec<Step>)) -> ReplayError {
+    ReplayError {
+        step: at + 1,
+        wanted: trace.steps.get(at).map_or_else(|| "an initial state".to_owned(), Step::to_string),
+        possible: possible.iter().map(Step::to_string).collect(),
     }
 }
 
@@ -125,15 +150,17 @@ impl Listed for Spec {
     }
 
     fn check(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
+        if let Some((trace, steps)) = options.from {
+            return check_from(self, (trace, steps), options, progress)
+                .unwrap_or_else(|why| Report::empty(Verdict::Unusable { why }));
+        }
         let (started, before) = (Instant::now(), cpu_time());
-        let report =
-            if options.engine == Engine::Own || options.is_example || options.distrusts_hash {
-                by_own_engine(self, options, progress)
-            } else {
-                let report =
-                    report(self.check_with_stateright(options), Resource::Time, Width::Narrow);
-                Report { elapsed: started.elapsed(), ..report }
-            };
+        let report = if options.engine == Engine::Own || options.is_example {
+            by_own_engine(self, options, progress)
+        } else {
+            let report = report(self.check_with_stateright(options), Resource::Time, Width::Narrow);
+            Report { elapsed: started.elapsed(), ..report }
+        };
         Report { cpu: cpu_since(before), ..report }
     }
 
@@ -165,19 +192,21 @@ impl Listed for Spec {
     /// Replays from every initial state that allows the steps. If the trace is a lasso, its property
     /// counts as violated if the cycle still closes and is fair.
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
-        let rerun = self.rerun(trace).map_err(|(at, possible)| ReplayError {
-            step: at + 1,
-            wanted: trace
-                .steps
-                .get(at)
-                .map_or_else(|| "an initial state".to_owned(), Step::to_string),
-            possible: possible.iter().map(Step::to_string).collect(),
-        })?;
+        let rerun = self.rerun(trace).map_err(|it| replay_error(trace, it))?;
         Ok(Replayed { trace: rerun.trace, violated: rerun.violated })
     }
 
     fn explore(&self, address: SocketAddr) {
         let _ = self.model.clone().checker().serve(address);
+    }
+
+    fn locate(&self, trace: &Trace, steps: usize) -> Result<Vec<usize>, ReplayError> {
+        let positions = self.rerun(trace).map_err(|it| replay_error(trace, it))?.positions;
+        Ok(self.places(&positions[..positions.len().min(steps + 1)]))
+    }
+
+    fn vocabulary(&self) -> Option<Vocabulary> {
+        Some(Vocabulary { place: self.place, types: vec![("", self.action_type)] })
     }
 
     fn situations(&self) -> Vec<&'static str> {
@@ -200,6 +229,7 @@ impl Listed for Spec {
             self.remake.as_ref().map_or_else(|| self.clone(), |remake| remake(&mut parameters));
         parameters.finish_all()?;
         (spec.expected, spec.served) = (self.expected, self.served);
+        spec.trust_like(self);
         Ok(Box::new(spec))
     }
 

@@ -5,13 +5,15 @@ use super::describe::{describe, write_trace};
 use super::further::{Outcome, describe_gaps, never_occurred};
 use super::junit::junit;
 use super::list::{Tier, claimed, evaluated};
+use super::origin::Origin;
 use super::output::{Meter, counted, remark, say};
 use super::repin::repin;
+use super::variants::warn_of_unused;
 use super::verdicts::{
     Checked, Shown, cut_at, describe_sum, document, is_as_expected, overall, verdict_name,
 };
 use super::{Catalog, selection};
-use crate::check::{AND, Engine, Options, Reduction, Report, Verdict};
+use crate::check::{AND, Assumption, Engine, Options, Reduction, Report, Verdict};
 use crate::search::Checkpoint;
 use crate::search::fingerprint::Width;
 use crate::search::panics::message_of;
@@ -53,7 +55,7 @@ pub struct Check {
     #[arg(long, value_name = "DEPTH", value_parser = clap::value_parser!(u32).range(1..))]
     max_depth: Option<u32>,
     /// Rewrite the pinned number of states of each model whose properties hold.
-    #[arg(long, conflicts_with_all = ["property", "max_depth", "distrust_hash", "reduce", "no_reduce"])]
+    #[arg(long, conflicts_with_all = ["property", "max_depth", "distrust_hash", "from", "reduce", "no_reduce"])]
     repin: bool,
     /// Give up after this many seconds per model.
     #[arg(long, value_name = "SECONDS")]
@@ -64,7 +66,7 @@ pub struct Check {
     max_memory: Option<usize>,
     /// Resume from this file if it exists; save to it once a minute and when a limit is reached.
     /// Takes a single model. A world's search for traps writes none.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
     checkpoint: Option<PathBuf>,
     /// The search engine. The built-in one always decides liveness properties.
     #[arg(long, value_enum, default_value_t = Engine::Own)]
@@ -72,7 +74,13 @@ pub struct Check {
     /// Use 128-bit fingerprints instead of 64-bit: 16 bytes per state, and negligible collision odds.
     #[arg(long)]
     wide: bool,
-    /// Tell all states of a `Spec` apart by their `Debug` forms as well as by their `Hash`. This is slower.
+    /// Make these assumptions without a complete check, which is faster. The report lists them.
+    #[arg(long, value_enum, value_name = "NAMES", value_delimiter = ',')]
+    trust: Vec<Assumption>,
+    /// Check these assumptions completely, even in a model that trusts them.
+    #[arg(long, value_enum, value_name = "NAMES", value_delimiter = ',')]
+    distrust: Vec<Assumption>,
+    /// Short for `--distrust hash`.
     #[arg(long)]
     distrust_hash: bool,
     /// Symmetry reduction: merge states that differ only in replica names. Off gives up to n! times as many.
@@ -99,6 +107,11 @@ pub struct Check {
     /// Also print how often each kind of step was taken, and what else was reached.
     #[arg(long)]
     coverage: bool,
+    #[command(flatten)]
+    origin: Origin,
+    /// The trace that `origin` names, and the number of its steps to take.
+    #[arg(skip)]
+    beginning: Option<(Trace, usize)>,
     #[command(flatten)]
     changes: Bounds,
 }
@@ -127,7 +140,11 @@ fn bytes(text: &str) -> Result<usize, String> {
 }
 
 impl Check {
-    pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
+    pub(super) fn run(mut self, catalog: &Catalog) -> Result<ExitCode> {
+        self.beginning = self.origin.read()?;
+        if let Some((trace, _)) = self.beginning.as_ref().filter(|_| self.names.is_empty()) {
+            self.names.push(trace.model.clone());
+        }
         let (protocol, choices) = (self.protocol.as_deref(), self.changes.choices());
         protocol.iter().try_for_each(|it| catalog.check_protocol(it))?;
         let mut models = if self.names.is_empty() {
@@ -333,13 +350,27 @@ impl Check {
                 notes.push(format!("{reduction} is off: it applies only to the search of a world"));
             }
         }
+        let has_passed = matches!(report.verdict, Verdict::Holds | Verdict::Vacuous { .. });
+        let mut file = model.title.clone();
+        if let Some((_, steps)) = self.beginning {
+            notes.push(format!(
+                "only the runs that begin with {} of the trace were checked",
+                counted(steps, "step")
+            ));
+            // Keep the trace that the search began with.
+            file.push_str(".continued");
+        } else if has_passed && (!catalog.has_server || self.coverage) && self.engine == Engine::Own
+        {
+            // A server's models each leave out most of its protocol on purpose.
+            warn_of_unused(&**model, &mut report);
+        }
         let mut trace = None;
         if let Verdict::Violated { trace: steps, .. } = &mut report.verdict {
             // A walk's trace names the combination of features in which it was found.
             if !model.is_sampled() {
                 steps.model.clone_from(&model.title);
             }
-            trace = write_trace(self.traces.as_deref(), &model.title, steps);
+            trace = write_trace(self.traces.as_deref(), &file, steps);
         }
         // The pinned count applies only to a complete search for all properties, with symmetry and
         // the model's own reductions. Accept any count from other searches.
@@ -348,6 +379,8 @@ impl Check {
             || !self.no_reduce.is_empty()
             || self.max_depth.is_some() && report.notes.iter().any(|it| it.contains(" is off: "))
             || self.distrust_hash
+            || self.distrust.contains(&Assumption::Hash)
+            || self.beginning.is_some()
             || property.is_some() && !model.has_one_state_space()
             || !matches!(report.verdict, Verdict::Holds)
             || [0, report.states].contains(&model.pinned());
@@ -493,12 +526,19 @@ impl Check {
         Shown { trace, file }
     }
 
-    fn options(&self) -> Options<'static> {
+    fn options(&self) -> Options<'_> {
         let every = Duration::from_mins(1);
         let at = |path: &PathBuf| Checkpoint { path: path.clone(), identity: String::new(), every };
         Options {
             depth_max: self.max_depth.map(|it| it as usize),
-            distrusts_hash: self.distrust_hash,
+            trusted: self.trust.clone(),
+            distrusted: self
+                .distrust
+                .iter()
+                .copied()
+                .chain(self.distrust_hash.then_some(Assumption::Hash))
+                .collect(),
+            from: self.beginning.as_ref().map(|(trace, steps)| (trace, *steps)),
             added_reductions: self.reduce.clone(),
             removed_reductions: self.no_reduce.clone(),
             engine: self.engine,

@@ -11,11 +11,13 @@ mod explore;
 mod further;
 mod junit;
 mod list;
+mod origin;
 pub mod output;
 mod random;
 mod repin;
 mod replay;
 mod selection;
+mod variants;
 mod verdicts;
 
 pub use catalog::Catalog;
@@ -52,6 +54,7 @@ enum Subcommands {
 /// The commands that every catalog has.
 #[derive(Subcommand)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "a program has one command")]
 pub enum Command {
     /// List the models of each tier with their purpose, bounds, state count and properties.
     List(list::List),

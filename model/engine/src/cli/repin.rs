@@ -38,7 +38,7 @@ pub(super) fn repin(
 
 /// Finds a source file, given the path that the compiler recorded. That path is relative to the
 /// workspace root, which is the package's directory or one of its ancestors.
-fn locate(file: &Path) -> Result<PathBuf> {
+pub(super) fn locate(file: &Path) -> Result<PathBuf> {
     let start = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(std::env::current_dir, |it| Ok(it.into()))?;
     start.ancestors().map(|it| it.join(file)).find(|it| it.is_file()).with_context(|| {

@@ -6,8 +6,7 @@ use super::output::{UNDECIDED, VIOLATED, program, say};
 use crate::search::panics::NO_PROPERTY_PANIC;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use ringleader_trace::{Trace, diagram, html};
-use std::io::Read;
+use ringleader_trace::{diagram, html};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -20,22 +19,10 @@ pub struct Replay {
     html: Option<PathBuf>,
 }
 
-/// The maximum size of a trace file. Even a trace with the maximum number of steps is far smaller.
-const BYTES_MAX: u64 = 64 << 20;
-
 impl Replay {
     pub(super) fn run(self, catalog: &Catalog) -> Result<ExitCode> {
         let path = self.trace.display();
-        // Limit the read instead of checking the file size, because a pipe or a device has no size.
-        let mut text = String::new();
-        let file = std::fs::File::open(&self.trace);
-        let bytes = file.and_then(|it| it.take(BYTES_MAX + 1).read_to_string(&mut text));
-        let bytes = bytes.with_context(|| format!("cannot read {path}"))?;
-        ensure!(
-            bytes as u64 <= BYTES_MAX,
-            "{path}: longer than the {BYTES_MAX} bytes that are read"
-        );
-        let trace = Trace::from_json(&text).with_context(|| path.to_string())?;
+        let trace = super::origin::read_trace(&self.trace)?;
         let entry = catalog.choose(&trace.model, &[]).with_context(|| path.to_string())?;
         let (nodes, model) = (entry.nodes(), &entry.title);
         let named = trace.nodes;

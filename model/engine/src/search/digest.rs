@@ -1,18 +1,15 @@
 //! Hashes the `Debug` output of a value, to detect differences that its `Hash` misses.
 //!
-//! The order of items between braces is ignored, because equal hash sets and hash maps may print
-//! their items in different orders.
+//! The order of the items of a set or a map is ignored, because equal hash sets and hash maps may print their items in
+//! different orders. A search computes a digest for every step, so the text is hashed in the pieces in which the
+//! formatter writes it, and is parsed only inside a set.
 
 use super::fingerprint::{Fingerprint, Width, chain, of_value};
 use std::fmt::{self, Debug, Write};
 
 /// The hash of a value's `Debug` form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest {
-    pub(crate) hash: u64,
-    /// The length of the `Debug` output, as a measure of the cost of computing the digest.
-    pub(crate) bytes: usize,
-}
+pub struct Digest(u64);
 
 impl Digest {
     /// Computes the digest of a value.
@@ -20,72 +17,94 @@ impl Digest {
     pub fn of(value: &dyn Debug) -> Self {
         let mut reader = Reader::default();
         let _ = write!(reader, "{value:?}");
-        // Brackets remain open if the output contains an unmatched one, as it does for the `char`
-        // value `{`.
-        let close = |hash, it: &Bracket| chain(chain(hash, it.before, 0), it.items, 0);
-        Self { hash: reader.open.iter().fold(reader.item, close), bytes: reader.bytes }
+        // A set remains open if a hand-written `Debug` does not close its brace.
+        let close = |hash, it: &Set| chain(chain(hash, it.before, 0), it.items, 0);
+        Self(reader.open.iter().fold(reader.item, close))
     }
 }
 
 /// Combines the fingerprint of a value with its digest, so that different values with equal hashes
 /// stay distinct.
 pub(crate) fn refined(fingerprint: Fingerprint, value: &dyn Debug, width: Width) -> Fingerprint {
-    of_value(&(fingerprint, Digest::of(value).hash), width)
+    of_value(&(fingerprint.0[0], fingerprint.0[1], Digest::of(value).0), width)
 }
 
-/// A bracket that is not closed yet.
-struct Bracket {
-    is_brace: bool,
-    /// The hash of the text before the bracket.
+/// A set or a map that is not closed yet.
+struct Set {
+    /// The hash of the text before it.
     before: u64,
-    /// The sum of the hashes of the completed items. Used only for braces.
+    /// The sum of the hashes of its completed items.
     items: u64,
+    /// The number of brackets that are open in its current item.
+    depth: isize,
 }
 
 #[derive(Default)]
 struct Reader {
-    /// The hash of the current item: the text since the innermost open brace or the last comma in
-    /// that brace.
+    /// The hash of the text since the start of the innermost set's current item.
     item: u64,
-    open: Vec<Bracket>,
+    open: Vec<Set>,
     is_quoted: bool,
-    is_escaped: bool,
-    bytes: usize,
 }
 
 impl Reader {
-    fn read(&mut self, byte: u8) {
-        let is_escaped = std::mem::take(&mut self.is_escaped);
-        match (byte, self.open.last_mut()) {
-            (b'"', _) if !is_escaped => self.is_quoted ^= true,
-            (b'\\', _) => self.is_escaped = !is_escaped,
-            _ if self.is_quoted => {}
-            (b' ', _) => return,
-            (b'{', _) => {
-                let before = std::mem::take(&mut self.item);
-                return self.open.push(Bracket { is_brace: true, before, items: 0 });
+    #[inline]
+    fn mix(&mut self, bytes: &[u8]) {
+        let length = bytes.len();
+        let word = if let Some(last) = bytes.last_chunk() {
+            for word in bytes[..length - 1].as_chunks().0 {
+                self.item = chain(self.item, u64::from_le_bytes(*word), 0);
             }
-            (b',' | b'}', Some(brace)) if brace.is_brace => {
-                brace.items = brace.items.wrapping_add(chain(std::mem::take(&mut self.item), 0, 1));
-                if byte == b'}' {
-                    self.item = chain(brace.before, brace.items, 1);
-                    self.open.pop();
-                }
-                return;
-            }
-            (b'(' | b'[', _) => self.open.push(Bracket { is_brace: false, before: 0, items: 0 }),
-            (b')' | b']', Some(bracket)) if !bracket.is_brace => drop(self.open.pop()),
-            _ => {}
-        }
-        self.item =
-            (self.item.rotate_left(23) ^ u64::from(byte)).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            u64::from_le_bytes(*last)
+        } else if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+            u64::from(u32::from_le_bytes(*first)) << 32 | u64::from(u32::from_le_bytes(*last))
+        } else if let (Some(&first), Some(&last)) = (bytes.first(), bytes.last()) {
+            u64::from(u32::from_le_bytes([first, bytes[length / 2], last, 0]))
+        } else {
+            0
+        };
+        self.item = chain(self.item.wrapping_add(length as u64), word, 0);
     }
 }
 
+/// How each byte changes the number of open brackets.
+const NESTING: [i8; 256] = {
+    let mut all = [0; 256];
+    (all[b'(' as usize], all[b'[' as usize], all[b'{' as usize]) = (1, 1, 1);
+    (all[b')' as usize], all[b']' as usize], all[b'}' as usize]) = (-1, -1, -1);
+    all
+};
+
 impl Write for Reader {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.bytes += text.len();
-        text.bytes().for_each(|byte| self.read(byte));
+        match (text.as_bytes(), self.open.last_mut()) {
+            (bytes, _) if self.is_quoted => self.mix(bytes),
+            (b"{", _) => {
+                let before = std::mem::take(&mut self.item);
+                self.open.push(Set { before, items: 0, depth: 0 });
+            }
+            (end @ (b", " | b"}"), Some(set @ Set { depth: 0, .. })) => {
+                set.items = set.items.wrapping_add(chain(std::mem::take(&mut self.item), 0, 1));
+                if end == b"}" {
+                    self.item = chain(set.before, set.items, 1);
+                    self.open.pop();
+                }
+            }
+            (bytes, Some(set)) => {
+                for &byte in bytes {
+                    set.depth += isize::from(NESTING[usize::from(byte)]);
+                }
+                self.mix(bytes);
+            }
+            (bytes, None) => self.mix(bytes),
+        }
+        Ok(())
+    }
+
+    /// The formatter writes the quotes of a string this way, and its contents as other text.
+    fn write_char(&mut self, letter: char) -> fmt::Result {
+        self.is_quoted ^= letter == '"';
+        self.item = chain(self.item, letter.into(), 1);
         Ok(())
     }
 }
@@ -94,24 +113,36 @@ impl Write for Reader {
 mod tests {
     use super::*;
 
-    fn digest(text: &str) -> Digest {
-        Digest::of(&format_args!("{text}"))
+    /// Prints as a set, in the given order.
+    struct Set<T>(Vec<T>);
+
+    impl<T: Debug> Debug for Set<T> {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.debug_set().entries(&self.0).finish()
+        }
     }
 
     #[test]
-    fn only_the_order_between_braces_is_ignored() {
-        assert_eq!(digest("S { a: {1, (2, 3)}, b: 4 }"), digest("S { a: {(2, 3), 1}, b: 4 }"));
-        assert_eq!(digest(r#"{"}": 1, "\"": 2}"#), digest(r#"{"\"": 2, "}": 1}"#));
-        let different = [
-            ["[1, 2]", "[2, 1]"],
-            ["[{1}, {}]", "[{}, {1}]"],
-            ["S { a: {1}, b: {} }", "S { a: {}, b: {1} }"],
-            ["{(1, 2), (3, 4)}", "{(1, 4), (3, 2)}"],
-            [r#""{a, b}""#, r#""{b, a}""#],
-            ["('{', 1)", "('{', 2)"],
-        ];
-        for [one, other] in different {
-            assert_ne!(digest(one).hash, digest(other).hash, "{one}");
+    fn only_the_order_within_a_set_is_ignored() {
+        let is_same = |one: &dyn Debug, other: &dyn Debug| Digest::of(one) == Digest::of(other);
+        let id = |it: usize| stateright::actor::Id::from(it);
+        assert!(is_same(&Set(vec![(id(1), 2), (id(3), 4)]), &Set(vec![(id(3), 4), (id(1), 2)])));
+        assert!(is_same(&Set(vec!["}", "\"(", "{"]), &Set(vec!["{", "\"(", "}"])));
+        assert!(!is_same(&Set(vec![(id(1), 2), (id(3), 4)]), &Set(vec![(id(1), 4), (id(3), 2)])));
+        assert!(!is_same(&[Set(vec![1]), Set(vec![])], &[Set(vec![]), Set(vec![1])]));
+        assert!(!is_same(&[1, 2], &[2, 1]));
+        assert!(!is_same(&["{", "a", "b", "}"], &["{", "b", "a", "}"]));
+        assert!(!is_same(&('{', 1, 2, '}'), &('{', 2, 1, '}')));
+    }
+
+    #[test]
+    fn every_letter_of_a_text_counts() {
+        let mut seen = std::collections::BTreeSet::new();
+        for length in 1..30 {
+            for at in 0..length {
+                let text: String = (0..length).map(|it| if it == at { 'b' } else { 'a' }).collect();
+                assert!(seen.insert(Digest::of(&text).0), "{text}");
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::fingerprint::Width;
 use clap::ValueEnum;
+use ringleader_trace::Trace;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -20,9 +21,12 @@ pub struct Options<'a> {
     pub depth_max: Option<usize>,
     /// Whether to merge states that differ only in names, if the model declares them symmetric.
     pub symmetry: bool,
-    /// Whether the states of a `Spec` are told apart by their `Debug` forms as well as by their
-    /// `Hash`.
-    pub distrusts_hash: bool,
+    /// The assumptions to make without a complete check, even if the model does not ask for that.
+    pub trusted: Vec<Assumption>,
+    /// The assumptions to check completely, even if the model trusts them.
+    pub distrusted: Vec<Assumption>,
+    /// A trace, and a number of its steps. The search then begins in the state after those steps.
+    pub from: Option<(&'a Trace, usize)>,
     /// The reductions to apply even if the model does not request them.
     pub added_reductions: Vec<Reduction>,
     /// The reductions to disable even if the model requests them.
@@ -53,7 +57,9 @@ impl Default for Options<'_> {
             ignored: Vec::new(),
             depth_max: None,
             symmetry: true,
-            distrusts_hash: false,
+            trusted: Vec::new(),
+            distrusted: Vec::new(),
+            from: None,
             added_reductions: Vec::new(),
             removed_reductions: Vec::new(),
             engine: Engine::Own,
@@ -67,6 +73,13 @@ impl Default for Options<'_> {
 }
 
 impl Options<'_> {
+    /// Returns whether a search makes this assumption without a complete check. `declared` lists what its model trusts.
+    #[must_use]
+    pub fn trusts(&self, assumption: Assumption, declared: &[Assumption]) -> bool {
+        (declared.contains(&assumption) || self.trusted.contains(&assumption))
+            && !self.distrusted.contains(&assumption)
+    }
+
     /// Returns the time limit to pass to stateright, which keeps one only on several threads. It
     /// is at most a century, because stateright adds it to the current time, which could overflow.
     #[must_use]
@@ -74,6 +87,20 @@ impl Options<'_> {
         const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
         self.time_limit.filter(|_| self.threads > 1).map(|it| it.min(CENTURY))
     }
+}
+
+/// Something that a search needs to be true of a model. A check tests it in every state, unless it is told to trust
+/// it. Its report then says so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Assumption {
+    /// `Hash` and `PartialEq` leave out nothing that matters.
+    Hash,
+    /// Nothing tells symmetric states apart.
+    Symmetry,
+    /// `rebase` does not change how a node behaves.
+    Rebase,
+    /// The messages and the state that a `Protocol` forgets have no effect.
+    Forgetting,
 }
 
 /// The search engine.

@@ -1,10 +1,11 @@
 //! Builds a [`Spec`]: the model's bounds, its properties, and how traces show it.
 
-use super::checks::{Checks, Demand, HashTrust, Liveness};
+use super::checks::{Checks, Demand, Liveness};
 use super::erased::{Erased, Named, PROPERTIES_MAX};
 use super::parameters::{Parameters, Remake};
 use super::typed::{Predicate, Rule, Typed};
 use super::{Fairness, Spec, Tier, actors};
+use crate::search::options::Assumption;
 use ringleader_trace::Step;
 use stateright::{Expectation, Model};
 use std::fmt::Debug;
@@ -17,8 +18,10 @@ impl Spec {
     /// state, and each `sometimes` property in at least one. [`Model::format_action`] names the
     /// steps of a trace, and must give distinct names to the actions of any one state.
     #[expect(clippy::new_ret_no_self, reason = "the builder needs the model's types")]
+    #[track_caller]
     pub fn new<M: Model>(name: &'static str, question: &'static str, model: M) -> Builder<M> {
         Builder {
+            place: Location::caller(),
             name,
             question,
             subject: "other",
@@ -44,6 +47,7 @@ impl Spec {
 /// Builds a [`Spec`].
 #[must_use]
 pub struct Builder<M: Model> {
+    place: &'static Location<'static>,
     name: &'static str,
     question: &'static str,
     subject: &'static str,
@@ -112,15 +116,20 @@ where
 
     /// Declares that the states' `Hash` omits fields on purpose, like a `VIEW` in TLC. The check
     /// then does not compare states with equal hashes, and its report lists this assumption.
-    pub fn trust_hash(mut self) -> Self {
-        self.checks.hash = HashTrust::Assumed;
+    pub fn trust_hash(self) -> Self {
+        self.trust(Assumption::Hash)
+    }
+
+    /// Makes the check faster, by making an assumption without a complete check. The report lists it.
+    pub fn trust(mut self, assumption: Assumption) -> Self {
+        self.checks.trusted.push(assumption);
         self
     }
 
     /// Declares that the states are plain numbers with a derived `Hash`, so that different states
     /// never feed the same data to the hasher.
     pub fn exact_hash(mut self) -> Self {
-        self.checks.hash = HashTrust::Exact;
+        self.checks.has_exact_hash = true;
         self
     }
 
@@ -204,8 +213,8 @@ where
     }
 
     /// Enables symmetry reduction: of all states with the same `representative`, only one is
-    /// explored. No action or property may distinguish such states. The check tests this on random
-    /// runs, and is undecided if it finds an exception.
+    /// explored. No action or property may distinguish such states. Only a visit to every state can
+    /// show that, so a pass is confirmed without the symmetry, unless the spec [trusts](Self::trust) it.
     ///
     /// A cycle among representatives may not correspond to a fair run, so the symmetry is ignored
     /// when checking a property that assumes fairness.
@@ -377,7 +386,7 @@ where
         let Self { name, question, subject, bounds, tier, states, expected, nodes, served, .. } =
             self;
         let Self { goals, finals, judged, mut checks, added, mut typed, .. } = self;
-        let Self { pinned_at, remake, .. } = self;
+        let Self { pinned_at, remake, place, .. } = self;
         let (mut bounds, mut nodes) = (bounds, nodes);
         if let Some(depth) = checks.depth_max {
             bounds = format!("{bounds}{}depth {depth}", if bounds.is_empty() { "" } else { ", " });
@@ -394,7 +403,8 @@ where
         checks.is_described = typed.describe.is_some() || typed.narrate.is_some();
         let own = typed.model.properties().into_iter().enumerate();
         let properties = own.map(|(number, it)| (it.name, it.expectation, number)).chain(added);
-        let model = Erased { properties: properties.collect(), inner: Arc::new(typed) };
+        let model =
+            Erased { properties: properties.collect(), inner: Arc::new(typed), prefix: Vec::new() };
         let eventually = |(to, name)| Liveness {
             name,
             demand: Demand::Eventually,
@@ -437,6 +447,8 @@ where
             model,
             served,
             checks,
+            place,
+            action_type: std::any::type_name::<M::Action>(),
             journal: None,
             pinned_at,
             remake,

@@ -3,7 +3,7 @@
 
 use super::Spec;
 use super::typed::{Culprit, Mode};
-use crate::search::options::Options;
+use crate::search::options::{Assumption, Options};
 use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use stateright::Expectation;
 use std::collections::BTreeSet;
@@ -29,22 +29,11 @@ pub(super) struct Checks {
     pub(super) is_described: bool,
     /// Whether traces have one column for each actor of an `ActorModel`.
     pub(super) has_actors: bool,
-    pub(super) hash: HashTrust,
+    /// Whether the states are plain numbers, whose `Hash` omits nothing.
+    pub(super) has_exact_hash: bool,
+    pub(super) trusted: Vec<Assumption>,
     /// The depth limit that is part of the model's own bounds.
     pub(super) depth_max: Option<usize>,
-}
-
-/// How far a search relies on the `Hash` of the model's states.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum HashTrust {
-    /// The search compares a sample of the states that have equal hashes.
-    #[default]
-    Sampled,
-    /// The spec declares that states with equal hashes are equivalent, and the report lists this
-    /// assumption.
-    Assumed,
-    /// The states are plain numbers, so their `Hash` omits nothing and no assumption is needed.
-    Exact,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -98,6 +87,9 @@ pub(super) struct Selection {
     ignored: Vec<&'static str>,
     /// The reason why the search cannot check anything, if there is one.
     pub(super) unjudged: Option<String>,
+    pub(super) trusts_symmetry: bool,
+    /// Whether the search goes on however many states its `Hash` would have merged.
+    pub(super) is_patient: bool,
 }
 
 impl Selection {
@@ -129,6 +121,8 @@ impl Selection {
             is_example,
             ignored: ignored.clone(),
             unjudged: None,
+            trusts_symmetry: options.trusts(Assumption::Symmetry, &checks.trusted),
+            is_patient: options.distrusted.contains(&Assumption::Hash),
         };
         if let Some(why) = repeated_property(&spec.all_properties()) {
             selection.unjudged = Some(why);
@@ -173,7 +167,7 @@ impl Selection {
         let fairness = self.liveness.iter().any(|it| it.demand != Demand::Reachable);
         Mode {
             symmetry: options.symmetry && spec.checks.is_symmetric && !fairness,
-            by_debug: options.distrusts_hash && spec.checks.hash != HashTrust::Exact,
+            by_debug: spec.is_by_debug(options),
             is_unbounded: false,
             fairness,
             changes: self.deadlock.is_some() || !self.rules.is_empty(),

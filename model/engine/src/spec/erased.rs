@@ -60,6 +60,8 @@ pub(super) type Named = (&'static str, Expectation, usize);
 pub struct Erased {
     pub(super) inner: Arc<dyn Dynamic>,
     pub(super) properties: Vec<Named>,
+    /// The path after which all runs begin, as for `Spec::follow`. Empty if they begin in the model's initial states.
+    pub(super) prefix: Vec<u32>,
 }
 
 impl Erased {
@@ -71,10 +73,30 @@ impl Erased {
         }
     }
 
+    /// Adds the initial states within the boundary to `out`, which must be empty.
+    pub(super) fn start(&self, mode: Mode, out: &mut Successors) {
+        self.inner.start(mode, out);
+        for (left, &action) in self.prefix.iter().rev().enumerate().rev() {
+            let mut within = out.transitions.drain(..).filter(|it| it.to.is_some()).enumerate();
+            let (at, taken) =
+                within.find(|it| it.1.action == action).expect("the path has replayed");
+            drop(within);
+            let mut pile = self.inner.pile();
+            out.states.move_to(&[at], &mut *pile);
+            if left > 0 {
+                self.expand(pile.get(0), taken.start, mode, out);
+            } else {
+                out.transitions
+                    .push(Transition { to: taken.to, ..Transition::new(0, taken.start) });
+                out.states = pile;
+            }
+        }
+    }
+
     /// Returns the initial states within the boundary.
     pub(super) fn initial(&self, mode: Mode) -> Vec<(Transition, State)> {
         let mut out = self.buffer();
-        self.inner.start(mode, &mut out);
+        self.start(mode, &mut out);
         with_states(&mut out)
     }
 

@@ -9,7 +9,7 @@ use std::hash::{Hash, Hasher};
 /// would change that state, and is *taken* when one of them does. To give an action its own class,
 /// pass the action itself as the key. Keys of different types are never equal, except that a
 /// reference equals its referent and a `String` equals a `str`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fairness(pub(super) u64);
 
 const FAIR: u64 = 1;

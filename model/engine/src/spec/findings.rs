@@ -6,7 +6,7 @@
 use super::coverage::Kind;
 use super::fairness::Fairness;
 use super::graph::{Edge, Graph, OUTSIDE};
-use super::merges::Samples;
+use super::merges::Merges;
 use super::trails::{Trail, Trails};
 use crate::search::fingerprint::Fingerprint;
 use crate::search::words::{Reader, Writer, join, split};
@@ -42,7 +42,8 @@ pub(super) struct Findings {
     pub(super) tested: u64,
     /// The number of states that are not final but whose steps all leave the state unchanged.
     pub(super) idle: u64,
-    pub(super) samples: Samples,
+    /// A checkpoint leaves this out.
+    pub(super) merges: Merges,
     pub(super) violation: Option<Violation>,
 }
 
@@ -50,7 +51,7 @@ impl Findings {
     pub(super) fn bytes(&self) -> usize {
         let numbers = self.numbers.capacity() * size_of::<(Fingerprint, u32)>();
         let graph = size_of_val(&self.graph.edges[..]) + size_of_val(&self.graph.spans[..]);
-        self.trails.bytes() + numbers + graph + size_of_val(&self.marks[..]) + self.samples.bytes()
+        self.trails.bytes() + numbers + graph + size_of_val(&self.marks[..])
     }
 
     /// Returns the index of an initial state, followed by the actions that lead from there to
@@ -80,7 +81,6 @@ impl Findings {
         out.rows(self.witnessed.iter().map(|&count| [count]));
         out.word(self.tested);
         out.word(self.idle);
-        self.samples.save(&mut out);
         out.list(self.violation.map_or("", |it| it.property).as_bytes());
         out.rows(self.violation.iter().map(place));
         out.list(journal);
@@ -115,7 +115,6 @@ impl Findings {
         findings.witnessed = input.rows()?.map(|[count]| count).collect();
         findings.tested = input.word()?;
         findings.idle = input.word()?;
-        findings.samples = Samples::load(&mut input)?;
         let name = input.list()?;
         if let Some([place]) = input.rows()?.next() {
             let property = properties.iter().find(|it| it.as_bytes() == name)?;

@@ -65,9 +65,10 @@ pub(crate) use parameters::Remake;
 pub use parameters::{Parameter, Parameters};
 pub use refinement::liveness_of_refinement;
 pub(crate) use search::Limited;
-pub use search::{Ending, Outcome, ResumeError, Search, wrong_symmetry};
+pub use search::{Ending, Outcome, ResumeError, Search, confirmed_by, wrong_symmetry};
 
 use crate::search::JournalError;
+use crate::search::options::{Assumption, Options};
 use checks::{Checks, Demand};
 use ringleader_trace::diagram;
 use stateright::Expectation;
@@ -114,6 +115,9 @@ pub struct Spec {
     /// Whether the server runs the rules that the model checks.
     pub served: bool,
     checks: Checks,
+    /// The source location of the call that began the spec.
+    pub(crate) place: &'static Location<'static>,
+    pub(crate) action_type: &'static str,
     journal: Option<Arc<dyn Journal>>,
     /// The source location of the call that pinned the number of states.
     pub(crate) pinned_at: Option<&'static Location<'static>>,
@@ -140,6 +144,18 @@ impl Spec {
         Self { journal: Some(journal), ..self }
     }
 
+    /// Like [`Builder::trust`], for a spec that is already built.
+    #[must_use]
+    pub fn trust(mut self, assumption: Assumption) -> Self {
+        self.checks.trusted.push(assumption);
+        self
+    }
+
+    /// Makes this spec trust what `other` does.
+    pub(crate) fn trust_like(&mut self, other: &Self) {
+        self.checks.trusted.extend(&other.checks.trusted);
+    }
+
     /// Returns the names of the properties that must hold and be exercised. Liveness properties
     /// come last.
     #[must_use]
@@ -161,6 +177,16 @@ impl Spec {
     pub(crate) fn has_partial_symmetry(&self) -> bool {
         self.checks.is_symmetric
             && self.checks.liveness.iter().any(|it| it.demand != Demand::Reachable)
+    }
+
+    /// Returns whether a search tells states apart by their `Debug` forms as well as by their `Hash`.
+    pub(crate) fn is_by_debug(&self, options: &Options<'_>) -> bool {
+        !self.checks.has_exact_hash && !options.trusts(Assumption::Hash, &self.checks.trusted)
+    }
+
+    /// Returns this model with one initial state: the end of a path, given as for `follow`.
+    pub(crate) fn beginning_after(&self, positions: &[u32]) -> Self {
+        Self { model: Erased { prefix: positions.to_vec(), ..self.model.clone() }, ..self.clone() }
     }
 
     /// Returns whether the model was declared as [a sample](Builder::sampled).

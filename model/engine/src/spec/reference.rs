@@ -12,9 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 const SLOTS: Slots<Reference> = slots!(|it, state, slot| it.holds(state, slot));
-/// The number of states that the built-in search explores first, to detect different states with
-/// equal hashes.
-const SAMPLED_STATES: usize = 10_000;
 
 /// A model with the invariants and witnesses of one selection.
 #[derive(Clone)]
@@ -104,7 +101,7 @@ impl Spec {
     ///
     /// Stateright cannot decide liveness, deadlock or step properties. If everything else holds,
     /// the built-in search decides those. The built-in search also takes over if the model panics,
-    /// has a depth limit, or has different states with equal hashes.
+    /// or has a depth limit.
     #[must_use]
     pub(crate) fn check_with_stateright(&self, options: &Options<'_>) -> Outcome {
         let (started, selection) = (Instant::now(), Selection::new(self, options));
@@ -112,12 +109,12 @@ impl Spec {
         let is_late = || limit.is_some_and(|limit| started.elapsed() > limit);
         let mut own = self.search(options);
         let has_depth_limit = options.depth_max.or(self.checks.depth_max).is_some();
-        own.run(&mut |states, _| states < SAMPLED_STATES && !is_late());
-        if has_depth_limit || own.has_merged() {
+        if has_depth_limit {
             return own.run(&mut |_, _| !is_late());
         }
         let has_panicked = Arc::new(AtomicBool::new(false));
-        let mode = Mode { symmetry: selection.mode(self, options).symmetry, ..Mode::PLAIN };
+        let Mode { symmetry, by_debug, .. } = selection.mode(self, options);
+        let mode = Mode { symmetry, by_debug, ..Mode::PLAIN };
         let invariants = selection.invariants.len();
         let witnesses = selection.witnesses.iter().map(|it| it.predicate);
         let predicates: Vec<_> =
@@ -191,13 +188,19 @@ impl Spec {
             counts.extend(slots.map(|it| u64::from(discoveries.contains_key(it.0))));
         }
         let missing = selection.missing(&counts);
-        outcome.ending = if !missing.is_empty() {
+        outcome.ending = if !missing.is_empty() && !symmetry {
             Ending::Vacuous { missing }
         } else if selection.names().len() == invariants && !mode.symmetry {
-            outcome.notes.push("assumes that states with the same `Hash` are equal".to_owned());
+            let is_assumed = !by_debug && !self.checks.has_exact_hash;
+            outcome.notes.extend(
+                is_assumed
+                    .then(|| "assumes that states with the same `Hash` are equivalent".to_owned()),
+            );
             Ending::Holds
         } else {
-            own.run(&mut |_, _| !is_late()).ending
+            let Outcome { ending, notes, .. } = own.run(&mut |_, _| !is_late());
+            outcome.notes = notes;
+            ending
         };
         outcome
     }

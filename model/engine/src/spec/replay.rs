@@ -21,6 +21,8 @@ pub(crate) struct Rerun {
     /// The replayed steps, with their descriptions recomputed.
     pub(crate) trace: Trace,
     pub(crate) violated: Vec<&'static str>,
+    /// The path up to any panic, as for `Spec::follow`.
+    pub(crate) positions: Vec<u32>,
     /// Whether the trace's property is a `sometimes` property that the last state satisfies.
     pub(crate) is_example: bool,
 }
@@ -70,7 +72,20 @@ impl Spec {
         let mut steps = self.narrate(&trace.property, &path).steps;
         steps.extend(trace.lasso().and(trace.steps.last()).cloned());
         let trace = Trace { steps, nodes: self.nodes, ..trace.clone() };
-        Ok(Rerun { initial: self.describe(&path[0].1), trace, violated, is_example })
+        let positions =
+            path.iter().filter(|it| it.0.panics.is_none()).map(|it| it.0.action).collect();
+        Ok(Rerun { positions, initial: self.describe(&path[0].1), trace, violated, is_example })
+    }
+
+    /// Converts a path, given as for `follow`, into positions among the states that the explorer offers.
+    pub(crate) fn places(&self, positions: &[u32]) -> Vec<usize> {
+        let mut offered = self.model.initial(Mode::PLAIN);
+        let place = |action: &u32| {
+            let at = offered.iter().position(|it| it.0.action == *action)?;
+            offered = self.model.successors(&offered[at].1, Mode::PLAIN);
+            Some(at)
+        };
+        positions.iter().map_while(place).collect()
     }
 
     /// Returns the properties violated by `state` or by the step that led to it. Omits any property

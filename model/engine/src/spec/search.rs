@@ -1,22 +1,22 @@
 //! Checks one [`Spec`]: invariants and step properties during the search, and then liveness on the
 //! whole graph.
 //!
-//! If the search merged different states, or its counterexample does not replay, a second search
-//! follows that also distinguishes states by their `Debug` output.
+//! A search with symmetry is followed by one without it, unless it finds a counterexample that replays, or finds none
+//! and may trust the symmetry.
 
 use super::Spec;
-use super::checks::{HashTrust, Selection};
+use super::checks::Selection;
 use super::findings::Findings;
-use super::merges::difference;
 use super::space::Values;
 use super::typed::Mode;
 use super::verdict::Finding;
-use crate::search::limits::{self, Resource, Watch};
+use crate::search::limits::{self, Resource};
 use crate::search::options::Options;
+use crate::search::words::{Reader, Writer};
 use crate::search::{CheckpointError, Progress, checkpoint, levels};
 use ringleader_trace::Trace;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Returns the message for a counterexample that is not reported because it occurs only under
 /// symmetry reduction.
@@ -96,14 +96,13 @@ impl std::error::Error for ResumeError {}
 /// A search that can be stopped, continued, and [saved](Search::save).
 pub struct Search<'s> {
     first: Levels<'s>,
-    /// The second search, which distinguishes states by `Debug`, if it has started.
+    /// The second search, which uses no symmetry, if it has started.
     second: Option<Levels<'s>>,
 }
 
 type Levels<'s> = levels::Search<Values<'s>>;
-/// A callback that receives the progress and the memory use in bytes, and returns false to stop the
-/// search.
-type Proceed<'p> = &'p mut dyn FnMut(Progress, usize) -> bool;
+/// A callback that runs the second search in the given space, creating it if need be. Returns whether it has ended.
+type Again<'a, 's> = &'a mut dyn FnMut(&mut Option<Levels<'s>>, Values<'s>) -> bool;
 
 /// The result of [`Spec::search_within`].
 pub(crate) struct Limited {
@@ -138,19 +137,27 @@ impl Spec {
     }
 
     /// Searches within the options' limits, resuming from and saving to their checkpoint. If a second
-    /// search is needed, it observes the same limits but is not checkpointed.
+    /// search is needed, it gets the time that is left, and a file of its own.
     pub(crate) fn search_within(
         &self,
         options: &Options<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Limited, CheckpointError> {
-        let mut watch = Watch::new(options);
+        let started = Instant::now();
         let (first, mut out_of) = limits::run(self.space(options), options, progress)?;
         let mut search = Search { first, second: None };
-        let outcome = search.conclude(out_of.is_none(), &mut |now, bytes| {
-            out_of = watch.look(now, bytes, progress);
+        let mut saved = Ok(());
+        let outcome = search.conclude(out_of.is_none(), &mut |second, space| {
+            let mut options = options.clone();
+            options.time_limit = options.time_limit.map(|it| it.saturating_sub(started.elapsed()));
+            if let Some(at) = &mut options.checkpoint {
+                at.path.as_mut_os_string().push(".whole");
+            }
+            saved = limits::run(space, &options, progress)
+                .map(|it| (*second, out_of) = (Some(it.0), it.1));
             out_of.is_none()
         });
+        saved?;
         let bytes_max = search.first.bytes_max + search.second.map_or(0, |it| it.bytes_max);
         Ok(Limited { outcome, out_of, elapsed: search.first.elapsed(), bytes_max })
     }
@@ -170,14 +177,26 @@ impl<'s> Search<'s> {
     pub fn run(&mut self, proceed: &mut dyn FnMut(usize, usize) -> bool) -> Outcome {
         let proceed = &mut |now: Progress, _| proceed(whole(now.states), now.depth);
         let has_ended = self.first.run(proceed);
-        self.conclude(has_ended, proceed)
+        let (threads, width) = (self.first.threads(), self.first.width);
+        self.conclude(has_ended, &mut |second, space| {
+            let begin = || {
+                let mut second = levels::Search::new(space, threads, width);
+                second.start();
+                second
+            };
+            second.get_or_insert_with(begin).run(proceed)
+        })
     }
 
     /// Serializes the progress so far, for [`Self::resume`]. The format may change with any
     /// release.
     #[must_use]
     pub fn save(&self) -> Vec<u8> {
-        checkpoint::to_bytes(&self.first, &self.identity())
+        let mut out = Writer::default();
+        for search in [&self.first].into_iter().chain(&self.second) {
+            out.list(&checkpoint::to_bytes(search, &self.identity()));
+        }
+        out.0
     }
 
     /// Restores the progress that [`Self::save`] returned. The model's rules must not have changed
@@ -187,9 +206,18 @@ impl<'s> Search<'s> {
     ///
     /// If the bytes are corrupt or belong to another search. `self` is then unchanged.
     pub fn resume(&mut self, saved: &[u8]) -> Result<(), ResumeError> {
-        let mut search = self.anew(self.first.space.mode);
-        checkpoint::from_bytes(&mut search, &self.identity(), saved).ok_or(ResumeError)?;
-        *self = Self { first: search, second: None };
+        let restore = |input: &mut Reader<'_>, symmetry| {
+            let mut search =
+                levels::Search::new(self.anew(symmetry), self.first.threads(), self.first.width);
+            let is_read = input
+                .list()
+                .and_then(|it| checkpoint::from_bytes(&mut search, &self.identity(), it));
+            is_read.map(|()| search).ok_or(ResumeError)
+        };
+        let mut input = Reader(saved);
+        let first = restore(&mut input, self.first.space.mode.symmetry)?;
+        let second = (!input.0.is_empty()).then(|| restore(&mut input, false)).transpose()?;
+        *self = Self { first, second };
         Ok(())
     }
 
@@ -200,110 +228,76 @@ impl<'s> Search<'s> {
         format!("{:?}", (spec.name, &spec.bounds, mode.symmetry, mode.width, depth_max, properties))
     }
 
-    /// Creates an empty search for the same properties.
-    fn anew(&self, mode: Mode) -> Levels<'s> {
-        let Values { spec, selection, depth_max, .. } = &self.first.space;
-        let space = Values::new(spec, selection.clone(), mode, *depth_max);
-        levels::Search::new(space, self.first.threads(), mode.width)
-    }
-
-    /// Returns whether the search has found different states with equal hashes.
-    pub(super) fn has_merged(&self) -> bool {
-        !self.first.space.findings().samples.merges.is_empty()
+    /// Creates an unexplored space for the same properties.
+    fn anew(&self, symmetry: bool) -> Values<'s> {
+        let Values { spec, selection, mode, depth_max, .. } = &self.first.space;
+        Values::new(spec, selection.clone(), Mode { symmetry, ..*mode }, *depth_max)
     }
 
     /// Converts the result of the first search into an outcome. Runs a second search if the first
     /// cannot be trusted.
-    fn conclude(&mut self, has_ended: bool, proceed: Proceed<'_>) -> Outcome {
+    fn conclude(&mut self, has_ended: bool, again: Again<'_, 's>) -> Outcome {
         if !has_ended {
             return outcome(&self.first, Ending::Stopped);
         }
-        let (space, states) = (&self.first.space, whole(self.first.progress().states));
-        // Cap the second search, which can be endless if `Hash` omits a harmless counter.
-        let states_max = states.saturating_mul(10).max(200_000);
-        let is_trusted = space.spec.checks.hash != HashTrust::Sampled && !space.mode.by_debug;
-        let finding = space.finding(&space.findings(), self.first.is_cut());
-        let (ending, unconfirmed) = match finding {
-            Finding::Other(ending) => (Some(ending), None),
-            Finding::Violation(claim) => match space.replay(&claim, !is_trusted, states_max) {
-                Some(violated) => return outcome(&self.first, violated),
-                None => (space.replay(&claim, false, states_max), Some(claim.property)),
-            },
-        };
-        let (difference, is_harmful) = space.merged_states().unzip();
-        let is_wrong = ending.is_none() || is_harmful == Some(true);
-        let Some(ending) = ending.or_else(|| unconfirmed.map(|it| space.blame(it))) else {
-            unreachable!("a finding is an ending or a claim")
-        };
-        if unconfirmed.is_none() && difference.is_none() {
+        let (space, (ending, is_confirmed)) = (&self.first.space, ending_of(&self.first));
+        let Selection { trusts_symmetry, is_example, .. } = space.selection;
+        let has_passed = matches!(ending, Ending::Holds | Ending::Vacuous { .. });
+        if !space.mode.symmetry || is_confirmed && (!has_passed || trusts_symmetry || is_example) {
             return outcome(&self.first, ending);
         }
-        // If no merged states were detected, a counterexample that does not replay must come from a
-        // wrong symmetry.
-        let blames_symmetry = is_wrong && space.mode.symmetry && difference.is_none();
-        let symmetry = space.mode.symmetry && !blames_symmetry;
-        let mode = Mode { by_debug: !is_trusted, symmetry, ..space.mode };
-        let second = self.second.take().unwrap_or_else(|| {
-            let mut second = self.anew(mode);
-            second.start();
-            second
-        });
-        let second = self.second.insert(second);
-        let mut is_capped = false;
-        let has_ended = second.run(&mut |now, bytes| {
-            is_capped = !is_wrong && whole(now.states) > states_max;
-            !is_capped && proceed(now, bytes)
-        });
-        let (mut outcome, remedy) = match has_ended.then(|| ending_of(second)) {
-            None if is_capped => (
-                outcome(&self.first, ending),
-                format!(
-                    "that made no difference in the first {states_max} states, and the verdict assumes that it never does"
-                ),
-            ),
-            None => return outcome(second, Ending::Stopped),
-            Some(Ending::Holds | Ending::Vacuous { .. }) if blames_symmetry => {
+        let unreduced = self.anew(false);
+        let has_ended = again(&mut self.second, unreduced);
+        let Some(second) = &self.second else { return outcome(&self.first, Ending::Stopped) };
+        let whole = if has_ended { ending_of(second).0 } else { Ending::Stopped };
+        let states = second.progress().states;
+        let (mut outcome, note) = match whole {
+            Ending::Holds | Ending::Vacuous { .. } if !is_confirmed => {
                 return outcome(second, ending);
             }
-            // Report the state count of the first search, because a program may have pinned it.
-            Some(Ending::Holds) if !is_wrong && matches!(ending, Ending::Holds) => (
-                outcome(&self.first, ending),
-                "a second search that tells them apart by `Debug` has the same verdict".to_owned(),
+            Ending::Violated { .. } => (
+                outcome(second, whole),
+                "the symmetry is wrong, so this search did without it".to_owned(),
             ),
-            Some(ending) => {
-                (outcome(second, ending), "so this search told them apart by `Debug`".to_owned())
+            // Report the state count of the first search, because a program may have pinned it.
+            Ending::Holds => (
+                outcome(&self.first, whole),
+                confirmed_by("the symmetry", Some(states), "symmetry"),
+            ),
+            Ending::Vacuous { .. }
+            | Ending::Cut { .. }
+            | Ending::Stopped
+            | Ending::Undecided { .. } => {
+                (outcome(second, whole), confirmed_by("the symmetry", None, "symmetry"))
             }
         };
-        if let Some(difference) = difference {
-            outcome.notes.retain(|it| it != SAMPLED && it != COMPARED);
-            outcome
-                .notes
-                .push(format!("`Hash` merges states that differ ({difference}); {remedy}"));
-        }
+        outcome.notes.push(note);
         outcome
     }
 }
 
-/// Returns the ending of a finished search, when no further search will follow.
-fn ending_of(search: &Levels<'_>) -> Ending {
+/// Returns the note about a second search, which does without `what` to confirm a pass. `states` is its size, if it has
+/// passed too.
+#[must_use]
+pub fn confirmed_by(what: &str, states: Option<u64>, assumption: &str) -> String {
+    let search = match states {
+        Some(states) => format!("confirmed by a second search of {states} states"),
+        None => "this is the result of a second search".to_owned(),
+    };
+    format!("{search}, without {what}; `--trust {assumption}` skips it")
+}
+
+/// Returns the ending of a finished search, and false if its counterexample does not replay.
+fn ending_of(search: &Levels<'_>) -> (Ending, bool) {
     let space = &search.space;
     let finding = space.finding(&space.findings(), search.is_cut());
     match finding {
-        Finding::Other(ending) => ending,
+        Finding::Other(ending) => (ending, true),
         Finding::Violation(claim) => space
-            .replay(&claim, space.mode.by_debug, usize::MAX)
-            .unwrap_or_else(|| space.blame(claim.property)),
+            .replay(&claim)
+            .map_or_else(|| (space.blame(claim.property), false), |it| (it, true)),
     }
 }
-
-/// The note for a search that compared only a sample of the states that share a fingerprint.
-const SAMPLED: &str =
-    "assumes that states with the same `Hash` are equal; a sample of them was compared";
-
-/// The note for a search that compared all states that share a fingerprint. A field can still be
-/// missing from both `Hash` and `Debug`.
-const COMPARED: &str =
-    "assumes that states with the same `Hash` and the same `Debug` form are equal";
 
 /// Adds a search's counts and notes to its ending.
 fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
@@ -325,13 +319,17 @@ fn outcome(search: &Levels<'_>, mut ending: Ending) -> Outcome {
             findings.idle
         ));
     }
-    let assumption = match space.spec.checks.hash {
-        HashTrust::Exact => None,
-        _ if space.mode.by_debug => Some(COMPARED),
-        HashTrust::Sampled => Some(if findings.samples.is_partial { SAMPLED } else { COMPARED }),
-        HashTrust::Assumed => Some("assumes that states with the same `Hash` are equivalent"),
-    };
-    notes.extend(assumption.filter(|_| has_passed).map(str::to_owned));
+    if has_passed && !space.mode.by_debug && !space.spec.checks.has_exact_hash {
+        notes.push("assumes that states with the same `Hash` are equivalent".to_owned());
+    }
+    if has_passed && space.mode.symmetry && space.selection.trusts_symmetry {
+        notes.push(
+            "symmetry: assumes that nothing tells a state from its representative".to_owned(),
+        );
+    }
+    if let Some(merged) = space.merged_states(&findings).filter(|_| !space.is_runaway(&findings)) {
+        notes.push(format!("{merged}, so the search told them apart by `Debug`"));
+    }
     Outcome {
         states: whole(states),
         transitions: whole(transitions),
@@ -352,24 +350,6 @@ impl Values<'_> {
         let total = |column| findings.witnessed.iter().skip(column).step_by(witnesses.len()).sum();
         let witnesses = witnesses.iter().enumerate().map(|(column, it)| (it.name, total(column)));
         kinds.into_iter().chain(witnesses).collect()
-    }
-
-    /// If the search merged different states, returns a description of their difference and whether
-    /// a property or a step distinguishes them.
-    fn merged_states(&self) -> Option<(String, bool)> {
-        let findings = self.findings();
-        let state = |(from, action)| {
-            Some(self.spec.follow(&findings.path(from, Some(action)), Mode::PLAIN)?.pop()?.1)
-        };
-        let pairs = findings
-            .samples
-            .merges
-            .iter()
-            .filter_map(|&[one, other]| Some([state(one)?, state(other)?]));
-        let judged =
-            pairs.map(|it| (self.spec.behave_differently(&self.selection, self.mode, &it), it));
-        let (is_harmful, pair) = judged.min_by_key(|it| !it.0)?;
-        Some((difference(&pair), is_harmful))
     }
 
     /// Returns the undecided ending for a search whose counterexample does not replay.

@@ -3,15 +3,14 @@
 //! A visited state costs its fingerprint and its [trail](super::trails). Edges are kept only for a liveness property.
 
 use super::Spec;
-use super::checks::{DEADLOCK, Demand, HashTrust, Selection};
+use super::checks::{DEADLOCK, Demand, Selection};
 use super::coverage::Kind;
 use super::findings::{Findings, Violation};
 use super::graph::{Edge, OUTSIDE};
-use super::merges::Sampler;
+use super::merges::WATCHED;
 use super::trails::Trail;
 use super::typed::{Culprit, JUDGING, Mode, Pile, Successors, Transition, Value};
 use crate::search::Found;
-use crate::search::digest::Digest;
 use crate::search::fingerprint::Width;
 use crate::search::frontier::Waiting;
 use crate::search::levels::{Foreign, Space, Visit};
@@ -33,9 +32,6 @@ pub(super) struct Values<'s> {
     pub(super) selection: Selection,
     pub(super) mode: Mode,
     pub(super) depth_max: Option<usize>,
-    /// Selects the states to compare by `Debug` output. `None` if states that share a fingerprint
-    /// need not be compared.
-    sampler: Option<Sampler>,
     findings: Mutex<Findings>,
 }
 
@@ -80,9 +76,7 @@ impl<'s> Values<'s> {
         mode: Mode,
         depth_max: Option<usize>,
     ) -> Self {
-        let sampler =
-            (spec.checks.hash == HashTrust::Sampled && !mode.by_debug).then(Sampler::default);
-        Self { spec, selection, mode, depth_max, sampler, findings: Mutex::default() }
+        Self { spec, selection, mode, depth_max, findings: Mutex::default() }
     }
 
     pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
@@ -150,25 +144,9 @@ impl<'s> Values<'s> {
         self.report(Violation { property, from, action: Some(transitions[at].action) }, visit);
     }
 
-    /// Compares a sample of the batch's states with earlier states that had the same fingerprint.
-    fn sample(&self, origins: &[(Option<u32>, &Transition)], states: &dyn Pile) {
-        let Some(sampler) = &self.sampler else { return };
-        let mut digests = Vec::new();
-        for (at, &(from, transition)) in origins.iter().enumerate() {
-            if let Some(to) = transition.to.filter(|&it| sampler.wants(it)) {
-                let state = states.get(at);
-                let merged =
-                    self.mode.symmetry.then(|| self.spec.model.inner.representative(state));
-                let digest = Digest::of(merged.flatten().as_deref().unwrap_or(state));
-                sampler.charge(digest);
-                digests.push((to, digest, (from, transition.action)));
-            }
-        }
-        let compared = &mut self.findings().samples;
-        compared.is_partial |= digests.len() < origins.len();
-        for (to, digest, arrival) in digests {
-            compared.add(to, digest, arrival);
-        }
+    /// Returns whether the search ends because the model's `Hash` would merge nearly all of its states.
+    pub(super) fn is_runaway(&self, findings: &Findings) -> bool {
+        findings.merges.is_runaway() && !self.selection.is_patient
     }
 
     /// Reports a deadlock if a state that is not final has no reliable step. As in TLC, a step that changes nothing counts.
@@ -223,7 +201,6 @@ impl<'s> Values<'s> {
                 }
             }
         }
-        self.sample(&origins, &*batch.states);
         // An edge needs the number of its target. When building a graph, lock first, so that no
         // other thread sees a state as visited before it has a number.
         let has_graph = !self.selection.liveness.is_empty();
@@ -237,6 +214,12 @@ impl<'s> Values<'s> {
                 .trails
                 .push(Trail { parent: parent.unwrap_or(number), action: transition.action });
             findings.initial += u32::from(parent.is_none());
+            if self.mode.by_debug && number < WATCHED {
+                let (state, mode) = (batch.states.get(at), Mode { by_debug: false, ..self.mode });
+                findings
+                    .merges
+                    .add(self.spec.model.inner.class(state, transition.start, mode), number);
+            }
             findings.numbers.extend(transition.to.filter(|_| has_graph).map(|to| (to, number)));
         }
         if has_graph {
@@ -333,7 +316,7 @@ impl<'s> Values<'s> {
         for (number, trail) in (0..).zip(&trails).filter(|it| is_needed[it.0 as usize]) {
             match states.get(&trail.parent) {
                 Some((pile, start)) => model.expand(pile.get(0), *start, self.mode, &mut out),
-                None => model.inner.start(self.mode, &mut out),
+                None => model.start(self.mode, &mut out),
             }
             if !self.agrees(findings, &out, visited) {
                 return None;
@@ -375,7 +358,7 @@ impl Space for Values<'_> {
 
     fn start(&self, worker: &mut Worker, _: &mut Visit<'_, Chunk>) {
         if self.selection.unjudged.is_none() {
-            self.spec.model.inner.start(self.mode, &mut worker.batch);
+            self.spec.model.start(self.mode, &mut worker.batch);
         }
         let end = worker.batch.transitions.len();
         worker.parents.push(Parent { number: None, end, marks: [0; 2] });
@@ -418,7 +401,8 @@ impl Space for Values<'_> {
     }
 
     fn is_violated(&self) -> bool {
-        self.findings().violation.is_some()
+        let findings = self.findings();
+        findings.violation.is_some() || self.is_runaway(&findings)
     }
 
     fn bytes(&self) -> usize {

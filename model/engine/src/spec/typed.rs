@@ -164,8 +164,8 @@ pub(super) trait Dynamic: Send + Sync {
     /// other rule.
     fn project(&self, state: &dyn Value, rule: usize) -> Option<String>;
     fn representative(&self, state: &dyn Value) -> Option<Arc<dyn Value>>;
-    /// Returns the wide fingerprint of a state's representative.
-    fn class(&self, state: &dyn Value, start: u32) -> Fingerprint;
+    /// Returns the fingerprint that a search in this mode gives a state.
+    fn class(&self, state: &dyn Value, start: u32, mode: Mode) -> Fingerprint;
 }
 
 type State<M> = <M as Model>::State;
@@ -392,7 +392,7 @@ where
         Some(Arc::new(self.representative?(typed(state))))
     }
 
-    fn class(&self, state: &dyn Value, start: u32) -> Fingerprint {
-        self.fingerprint(typed(state), start, Mode { symmetry: true, ..Mode::PLAIN })
+    fn class(&self, state: &dyn Value, start: u32, mode: Mode) -> Fingerprint {
+        self.fingerprint(typed(state), start, mode)
     }
 }

@@ -43,6 +43,14 @@ impl Values<'_> {
                 stem: None,
             });
         }
+        if self.is_runaway(findings) {
+            let why = format!(
+                "{}, and there are over ten times as many states if they are told apart; derive `Hash`, or declare \
+                 with `trust_hash` that the difference does not matter",
+                self.merged_states(findings).unwrap_or_default()
+            );
+            return Finding::Other(Ending::Undecided { why });
+        }
         if findings.initial == 0 {
             let why = self.selection.unjudged.as_deref().unwrap_or(NO_INITIAL_STATE);
             return Finding::Other(Ending::Undecided { why: why.to_owned() });
@@ -59,7 +67,8 @@ impl Values<'_> {
                 Err(claim) => return Finding::Violation(claim),
             }
         }
-        if !missing.is_empty() {
+        // What never happens after a trace may well happen elsewhere.
+        if !missing.is_empty() && self.spec.model.prefix.is_empty() {
             return Finding::Other(Ending::Vacuous { missing });
         }
         // A depth limit that is not one of the model's own bounds leaves the property to a deeper
@@ -134,23 +143,16 @@ impl Values<'_> {
         }
     }
 
-    /// Replays a claim without symmetry, and returns the violation if it occurs. If `by_debug` is
-    /// set, states with equal hashes but different `Debug` output count as different. The search
-    /// for a way out of a trap gives up after `states_max` states.
-    pub(super) fn replay(
-        &self,
-        claim: &Claim,
-        by_debug: bool,
-        states_max: usize,
-    ) -> Option<Ending> {
+    /// Replays a claim without symmetry, and returns the violation if it occurs.
+    pub(super) fn replay(&self, claim: &Claim) -> Option<Ending> {
         let Claim { property, ref positions, stem } = *claim;
-        let mode = Mode { by_debug, rules: self.mode.rules, ..Mode::FULL };
+        let mode = Mode { by_debug: self.mode.by_debug, rules: self.mode.rules, ..Mode::FULL };
         let path = self.spec.follow(positions, mode)?;
         let (transition, last) = &path[path.len() - 1];
         let goal = self.selection.liveness.iter().find(|it| it.name == property);
         let occurs = match (stem, goal) {
             (Some(stem), _) => self.spec.refutes(&path, property, stem, mode).is_some(),
-            (None, Some(goal)) => self.is_trap(&path, goal, mode, states_max),
+            (None, Some(goal)) => self.is_trap(&path, goal),
             _ if self.selection.is_example => {
                 self.selection.invariants.iter().all(|it| self.spec.model.holds(last, it.0))
             }
@@ -165,18 +167,14 @@ impl Values<'_> {
 
     /// Returns whether the goal applies to the last state of a path, and cannot be reached from
     /// there by reliable steps.
-    fn is_trap(&self, path: &Path, goal: &Liveness, mode: Mode, states_max: usize) -> bool {
+    fn is_trap(&self, path: &Path, goal: &Liveness) -> bool {
         let (model, last) = (&self.spec.model, &path[path.len() - 1].1);
         if goal.from.is_some_and(|it| !model.holds(last, it)) || model.holds(last, goal.to) {
             return false;
         }
-        // Without symmetry or merged states, the search already explored the unreduced graph.
-        if !self.mode.symmetry && self.findings().samples.merges.is_empty() {
-            return true;
-        }
-        let states_max = if mode.by_debug { states_max } else { usize::MAX };
-        self.reaches(last, goal, Mode { by_debug: mode.by_debug, ..Mode::PLAIN }, states_max)
-            == Some(false)
+        // Without symmetry, the search has already explored the unreduced graph.
+        let mode = Mode { by_debug: self.mode.by_debug, ..Mode::PLAIN };
+        !self.mode.symmetry || self.reaches(last, goal, mode, usize::MAX) == Some(false)
     }
 
     /// Returns whether a limited search beyond the model's boundary finds a path from a trap to its
@@ -187,8 +185,8 @@ impl Values<'_> {
         else {
             return false;
         };
-        self.reaches(&last, goal, Mode { is_unbounded: true, ..Mode::PLAIN }, BEYOND_MAX)
-            == Some(true)
+        let mode = Mode { is_unbounded: true, by_debug: self.mode.by_debug, ..Mode::PLAIN };
+        self.reaches(&last, goal, mode, BEYOND_MAX) == Some(true)
     }
 
     /// Returns whether reliable steps lead from a state to the goal, or `None` if that is still

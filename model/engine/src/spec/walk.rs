@@ -6,6 +6,7 @@ use super::narrate::Path;
 use super::typed::{Mode, Transition};
 use super::{Spec, State};
 use crate::search::fingerprint::{Fingerprint, Width, of_value};
+use crate::search::options::Assumption;
 use crate::search::random::Random;
 use ringleader_trace::Trace;
 use std::collections::BTreeSet;
@@ -34,13 +35,18 @@ impl Spec {
     pub(crate) fn walk(&self, random: &mut Random, steps_max: usize) -> Option<Walk> {
         let mut pick =
             |mut all: Vec<_>| (!all.is_empty()).then(|| all.swap_remove(random.below(all.len())));
-        let mut path = vec![pick(self.model.initial(Mode::FULL))?];
+        let mode = Mode {
+            by_debug: !self.checks.has_exact_hash
+                && !self.checks.trusted.contains(&Assumption::Hash),
+            ..Mode::FULL
+        };
+        let mut path = vec![pick(self.model.initial(mode))?];
         loop {
             let (transition, state) = &path[path.len() - 1];
             let violated = self.violated_by(transition, state);
             let mut successors = match self.judging(state) {
                 Some(panic) => vec![panic],
-                None => self.model.successors(state, Mode::FULL),
+                None => self.model.successors(state, mode),
             };
             successors.retain(|it| it.0.is_change);
             match pick(successors) {
@@ -100,7 +106,7 @@ impl Spec {
         }
         let mode = Mode { symmetry: true, ..Mode::FULL };
         let classes = |state: &State| -> BTreeSet<_> {
-            let own = self.model.inner.class(&*state.value, state.start);
+            let own = self.model.inner.class(&*state.value, state.start, mode);
             let moves = self.model.transitions(state, mode).transitions.into_iter();
             moves.map(|it| (it.broken, it.to)).filter(|it| *it != (0, Some(own))).collect()
         };

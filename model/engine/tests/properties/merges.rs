@@ -1,7 +1,7 @@
 //! Tests that different states with equal hashes are not merged.
 
 use crate::search::verdict;
-use ringleader_engine::check::Listed;
+use ringleader_engine::check::{Assumption, Listed, Options, Report, Verdict};
 use ringleader_engine::generate::Tests;
 use ringleader_engine::spec::{Builder, Ending};
 use ringleader_engine::{Model, Spec};
@@ -104,17 +104,57 @@ fn a_field_that_the_hash_leaves_out_is_noticed_or_declared() {
         verdict(&flips(9).eventually("ENDS", |_, it| it.count == 9).build(), None)
             .starts_with("holds")
     );
-    let note = |builder: Builder<Flips>| {
-        let outcome = builder.build().check(None, 1, &mut |_, _| true);
-        assert!(matches!(outcome.ending, Ending::Holds) && outcome.states == 2, "{outcome:?}");
-        outcome.notes.concat()
+    let check = |builder: Builder<Flips>| builder.build().check(None, 1, &mut |_, _| true);
+    let told = check(flips(9));
+    assert!(matches!(told.ending, Ending::Holds) && told.states == 11, "{told:?}");
+    assert!(told.notes[0].starts_with("`Hash` merges states that differ (count: 0 → 2)"));
+    let endless = check(flips(u32::MAX - 1)).ending;
+    assert!(matches!(&endless, Ending::Undecided { why } if why.contains("trust_hash")));
+    let trusted = check(flips(9).trust_hash());
+    assert!(trusted.states == 2 && trusted.notes[0].starts_with("assumes"), "{trusted:?}");
+}
+
+/// Counts to 5,000, and then drops a job, which the hash of stateright's sets does not show.
+struct LateDrop;
+
+impl Model for LateDrop {
+    type State = (u16, Lists);
+    type Action = ();
+
+    fn init_states(&self) -> Vec<Self::State> {
+        vec![(0, Jobs.init_states().remove(0))]
+    }
+
+    fn actions(&self, _: &Self::State, actions: &mut Vec<()>) {
+        actions.push(());
+    }
+
+    fn next_state(&self, (count, lists): &Self::State, (): ()) -> Option<Self::State> {
+        Some(if *count < 5_000 {
+            (count + 1, lists.clone())
+        } else {
+            (*count, Jobs.next_state(lists, 1)?)
+        })
+    }
+}
+
+#[test]
+fn a_symmetry_that_is_wrong_only_far_from_the_start_hides_nothing_unless_it_is_trusted() {
+    let late = || {
+        let spec = Spec::new("late", "", LateDrop).always("KEPT", |_, it| it.1.dropped.is_empty());
+        spec.symmetry(|it| (it.0.min(4_000), it.1.clone()))
     };
+    let found = late().build().check(None, 1, &mut |_, _| true).ending;
+    let Ending::Violated { trace, .. } = found else { panic!("{found:?}") };
+    let trusting = late().trust(Assumption::Symmetry).build();
+    let trusted = trusting.check(None, 1, &mut |_, _| true);
     assert!(
-        note(flips(9))
-            .starts_with("`Hash` merges states that differ (count: 0 → 2); a second search")
+        matches!(trusted.ending, Ending::Holds)
+            && trusted.notes.concat().contains("symmetry: assumes")
     );
-    assert!(note(flips(u32::MAX - 1)).ends_with("the verdict assumes that it never does"));
-    assert!(note(flips(9).trust_hash()).starts_with("assumes"));
+    let options = Options { from: Some((&trace, 4_999)), symmetry: false, ..Options::default() };
+    let Report { states, verdict, .. } = Listed::check(&trusting, &options, &mut |_| ());
+    assert!(states == 3 && matches!(verdict, Verdict::Violated { trace: it, .. } if it == trace));
 }
 
 /// Actor 0 times out and passes a baton to actor 1, which then times out too.

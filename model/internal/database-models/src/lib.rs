@@ -46,7 +46,7 @@ pub mod transaction;
 
 pub use ignored::why_ignored;
 
-use ringleader_engine::{Family, Spec};
+use ringleader_engine::{Assumption, Family, Spec};
 
 /// Returns the models whose features combine freely.
 #[must_use]
@@ -88,5 +88,7 @@ pub fn all() -> Vec<Spec> {
         session_token::specs,
         laws::specs,
     ];
-    modules.iter().flat_map(|specs| specs()).map(pins::pinned).collect()
+    // Formatting every state would take five times as long, so only the nightly checks do that.
+    let specs = modules.iter().flat_map(|specs| specs()).map(|it| it.trust(Assumption::Hash));
+    specs.map(pins::pinned).collect()
 }

@@ -1,5 +1,5 @@
-//! Uses random runs to test the assumptions under which a world merges states. A false assumption
-//! would hide states from the search, so a check that finds one is undecided.
+//! Uses random runs to test the assumptions under which a world merges states. This is the only test of an assumption
+//! that a model trusts, and of a search that does not end. Otherwise `world::complete` tests every state as well.
 //!
 //! * **`rebase`.** Each machine runs alongside a *plain* copy, whose clock and I/O numbers are
 //!   never moved back. The copy must have the same effects, allow the same requests and, once it is
@@ -114,7 +114,7 @@ pub(crate) fn rebase_along<P: Protocol>(world: &World<P>, run: &Run) -> Result<(
     })
 }
 
-fn start<P: Protocol>(protocol: &P) -> Result<Vec<Twins<P>>, String> {
+pub(crate) fn start<P: Protocol>(protocol: &P) -> Result<Vec<Twins<P>>, String> {
     let mut twins = Vec::new();
     for id in (0..protocol.nodes()).map(ReplicaId) {
         let (node, calls) = Node::start_noting(protocol, id);
@@ -135,7 +135,7 @@ fn walk<P: Protocol>(
     let mut state = world.first_state();
     for _ in 0..STEPS {
         for (twins, node) in twins.iter().zip(world.nodes_of(&state)) {
-            twins.compare_requests(protocol, world.ghost_of(&state), node)?;
+            twins.compare_requests(protocol, world.ghost_of(&state), node, &WAITS)?;
         }
         if random.below(SYMMETRY_EVERY) == 0 {
             test_symmetry(world, &state, random)?;
@@ -173,19 +173,15 @@ fn take<P: Protocol>(
         }
         twins[at].follow(protocol, calls)?;
     }
-    // The host or a reduction may have changed a machine between calls. If so, restart both copies
-    // from that machine.
     for (twins, node) in twins.iter_mut().zip(kept) {
-        if twins.rebased != node.machine {
-            *twins = Twins::new(node);
-        }
+        twins.adopt(node);
     }
     Ok(())
 }
 
 /// Returns an error if the value that the world kept equals the value that a step made, but has
 /// different `Debug` output.
-fn test_equality<T: PartialEq + Debug>(made: &T, kept: &T) -> Result<(), String> {
+pub(crate) fn test_equality<T: PartialEq + Debug>(made: &T, kept: &T) -> Result<(), String> {
     if made != kept || Digest::of(made) == Digest::of(kept) {
         return Ok(());
     }
@@ -219,10 +215,11 @@ pub(super) fn choose<P: Protocol>(
 }
 
 /// Two copies of one node's machine that get the same inputs.
-struct Twins<P: Protocol> {
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(crate) struct Twins<P: Protocol> {
     id: ReplicaId,
     /// The copy that is rebased whenever the world's machine is.
-    rebased: P::Machine,
+    pub(crate) rebased: P::Machine,
     plain: P::Machine,
     /// How far the plain copy's clock is ahead of the rebased copy's. `io` is the same offset for
     /// I/O numbers.
@@ -234,14 +231,43 @@ struct Twins<P: Protocol> {
 }
 
 impl<P: Protocol> Twins<P> {
-    fn new(node: &Node<P>) -> Self {
+    pub(crate) fn new(node: &Node<P>) -> Self {
         let (rebased, plain) = (node.machine.clone(), node.machine.clone());
         let has_halted = node.violation.is_some();
         Self { id: node.id, rebased, plain, time: Tick(0), io: IoNumber::NONE, has_halted }
     }
 
+    /// Restarts both copies from a node's machine, if the host or a reduction has changed that between calls.
+    pub(crate) fn adopt(&mut self, node: &Node<P>) {
+        if self.rebased != node.machine {
+            *self = Self::new(node);
+        }
+    }
+
+    /// Rebases the plain copy just so far that it is at most `time` and `io` ahead. A halted machine keeps no past.
+    pub(crate) fn forget_before(&mut self, time: Tick, io: IoNumber) {
+        let (time, io) = (time.min(self.time), io.min(self.io));
+        self.plain.rebase(Tick(self.time.0 - time.0), IoNumber(self.io.0 - io.0));
+        (self.time, self.io) = (time, io);
+        if self.has_halted {
+            self.plain = self.rebased.clone();
+        }
+    }
+
+    /// Returns these copies of `node` with the nodes renamed.
+    pub(crate) fn renamed(
+        &self,
+        protocol: &P,
+        node: &Node<P>,
+        name: &dyn Fn(ReplicaId) -> ReplicaId,
+    ) -> Self {
+        let [rebased, plain] = [&self.rebased, &self.plain]
+            .map(|it| protocol.rename(&node.with_machine(it.clone(), node.now()), name).machine);
+        Self { id: name(self.id), rebased, plain, ..*self }
+    }
+
     /// Makes the calls of one step on both copies, and compares the results.
-    fn follow(&mut self, protocol: &P, calls: Vec<Call<P>>) -> Result<(), String> {
+    pub(crate) fn follow(&mut self, protocol: &P, calls: Vec<Call<P>>) -> Result<(), String> {
         for call in calls {
             let (mut own, mut plain) = (Effects::new(), Effects::new());
             let recorded = match call {
@@ -291,16 +317,17 @@ impl<P: Protocol> Twins<P> {
     /// Compares the requests that the two copies allow, each at its own time. The search makes only
     /// the rebased copy's requests, so stepping alone would never reveal a request that only the
     /// plain copy allows.
-    fn compare_requests(
+    pub(crate) fn compare_requests(
         &self,
         protocol: &P,
         ghost: &P::Ghost,
         node: &Node<P>,
+        waits: &[u64],
     ) -> Result<(), String> {
         let waits: &[u64] = match protocol.clocks() {
             _ if self.has_halted => return Ok(()),
             Clocks::Off => return Ok(()),
-            Clocks::Free { .. } => &WAITS,
+            Clocks::Free { .. } => waits,
             // With prompt clocks, time advances only until the next timer is due, so no waits are
             // tested.
             Clocks::Prompt => &[],

@@ -123,7 +123,7 @@ pub(crate) fn search<P: Protocol>(
             ("of these reached by the reserve alone, not judged", reserve as u64),
             ("of these good", good as u64),
         ],
-        ..Report::empty(verdict)
+        ..Report::empty(super::safety::audited(world, verdict))
     }
 }
 

@@ -42,7 +42,10 @@ impl Search<'_> {
         progress: &mut dyn FnMut(Progress),
     ) -> Report {
         let before = cpu_time();
-        let mut report = if self.options.engine == Engine::Own || self.options.depth_max.is_some() {
+        let mut report = if self.options.engine == Engine::Own
+            || self.options.depth_max.is_some()
+            || self.options.from.is_some()
+        {
             by_own_engine(self, &make(), progress)
         } else {
             by_stateright(self, make, progress)
@@ -79,6 +82,7 @@ fn by_own_engine<P: Protocol>(
         Err(error) => return Report::empty(Verdict::Unusable { why: error.to_string() }),
     };
     let coverage = Explore::coverage(world, &outcome.coverage);
+    let by_input = world.coverage_by_input();
     let verdict = match outcome.end {
         End::Cut => Verdict::Cut { depth: outcome.depth },
         End::Exhausted => {
@@ -97,11 +101,18 @@ fn by_own_engine<P: Protocol>(
         depth: outcome.depth,
         elapsed: outcome.elapsed,
         occurred: world.occurred(&coverage),
-        coverage,
+        coverage: [coverage, by_input].concat(),
         bytes_max: Some(outcome.bytes_max),
         collision_odds: Some(collision_odds(outcome.states, options.width)),
-        ..Report::empty(verdict)
+        ..Report::empty(audited(world, verdict))
     }
+}
+
+/// Makes a search without a violation undecided if it has rested on a false assumption.
+pub(super) fn audited<P: Protocol>(world: &World<P>, verdict: Verdict) -> Verdict {
+    let has_passed =
+        matches!(verdict, Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Cut { .. });
+    has_passed.then(|| world.doubt()).flatten().map_or(verdict, |why| Verdict::Undecided { why })
 }
 
 /// Takes random walks through a world. Returns a report and, if a walk violated a property, the
@@ -199,7 +210,7 @@ fn by_stateright<P: Protocol>(
         occurred: world.occurred(&coverage),
         coverage,
         collision_odds: Some(collision_odds(states as u64, Width::Narrow)),
-        ..Report::empty(verdict)
+        ..Report::empty(audited(world, verdict))
     }
 }
 
@@ -252,7 +263,8 @@ fn judge_vacuity<P: Protocol>(
     let untaken = coverage.iter().filter(|(_, count)| *count == 0).map(|(name, _)| *name);
     let excused = [unreachable_marks, &excused(world)].concat();
     let missing: Vec<_> = unseen.chain(untaken).filter(|name| !excused.contains(name)).collect();
-    if !missing.is_empty() {
+    // What never happens after a trace may well happen elsewhere.
+    if !missing.is_empty() && world.beginning.is_none() {
         Verdict::Vacuous { missing }
     } else if world.misses_halts() {
         let why = "halts are not judged, because the world has 32 other properties".to_owned();

@@ -1,5 +1,6 @@
 //! Converts a path of actions into a readable trace.
 
+use super::origin::CRASHES;
 use super::sequel::{ignoring, sequel};
 use crate::world::node::{Node, NodeEvent};
 use crate::world::protocol::Protocol;
@@ -7,7 +8,7 @@ use crate::world::{Action, Envelope, State, World};
 use ringleader_core::ids::ReplicaId;
 use ringleader_engine::changes;
 use ringleader_engine::search::panics::caught;
-use ringleader_trace::{Step, Trace, VERSION};
+use ringleader_trace::{STOP, Step, Trace, VERSION};
 
 /// The label of an [`Action::Persist`] step in a trace.
 const PERSISTS: &str = "its oldest write is durable";
@@ -29,7 +30,7 @@ pub fn narrate<P: Protocol>(
     let (mut explored, permutation) = world.representative(&told);
     // The permutation that maps the search's state to the state shown in the trace.
     let mut names = world.permutations().after_undoing(0, permutation);
-    let mut steps = Vec::new();
+    let mut steps = world.beginning.as_ref().map_or_default(|it| it.1.clone());
     for action in actions {
         let asked = world.renamed_ask((&explored, &told), action, names);
         let renamed = asked.unwrap_or_else(|| world.renamed_action(action, names));
@@ -155,6 +156,14 @@ fn changed_parts<P: Protocol>(
 /// Returns an action as a trace step without notes. The actions of one state all have different
 /// names.
 pub(crate) fn name<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> Step {
+    if let Action::Lose { from, to } = *action {
+        let lost = world
+            .doomed(state, from, to)
+            .into_iter()
+            .map(|it| world.protocol().describe_message(it));
+        let what = format!("lost: {} from {from}", lost.collect::<Vec<_>>().join(", "));
+        return Step { node: to, from: None, what, notes: Vec::new() };
+    }
     let mut step = name_event(world.protocol(), &world.node_events(state, action));
     if matches!(action, Action::Hear { .. }) {
         step.what.insert_str(0, "hears: ");
@@ -182,9 +191,17 @@ pub(crate) fn name_event<P: Protocol>(protocol: &P, events: &[(ReplicaId, NodeEv
         NodeEvent::Pause => {
             step(id.0, None, "is paused: what happens next happens late".to_owned())
         }
-        NodeEvent::Stop => step(id.0, None, "stops for good".to_owned()),
-        NodeEvent::RunAhead => {
-            step(id.0, None, format!("its clock runs ahead by {}", protocol.clocks().lead().0))
+        NodeEvent::Stop => step(id.0, None, STOP.to_owned()),
+        NodeEvent::RunAhead(time) => {
+            step(id.0, None, format!("its clock runs ahead by {}", time.0))
+        }
+        NodeEvent::Detect { peer, is_suspected, is_wrong } => {
+            let verb = match (is_suspected, is_wrong) {
+                (false, _) => "no longer suspects",
+                (true, false) => "suspects",
+                (true, true) => "wrongly suspects",
+            };
+            step(id.0, None, format!("{verb} node {}", peer.0))
         }
         NodeEvent::Cut(from) => {
             let from: Vec<String> = from.iter().map(|id| id.0.to_string()).collect();
@@ -192,7 +209,7 @@ pub(crate) fn name_event<P: Protocol>(protocol: &P, events: &[(ReplicaId, NodeEv
             step(id.0, None, format!("the links from {from} to here are cut"))
         }
         NodeEvent::Persist => step(id.0, None, PERSISTS.to_owned()),
-        NodeEvent::Crash => step(id.0, None, "crashes and restarts".to_owned()),
+        NodeEvent::Crash => step(id.0, None, CRASHES.to_owned()),
         NodeEvent::Chore(chore) => step(id.0, None, protocol.describe_chore(chore)),
         NodeEvent::Fire(timer) => step(id.0, None, protocol.describe_timer(timer)),
         NodeEvent::Request { request, .. } => step(id.0, None, protocol.describe_request(&request)),

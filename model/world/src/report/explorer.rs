@@ -1,6 +1,7 @@
 //! Presents a world in stateright's browser explorer, with readable actions and a diagram.
 
 use crate::report::counterexample::{name, narrate};
+use crate::report::replay::Run;
 use crate::world::protocol::Protocol;
 use crate::world::{Action, Envelope, State, World};
 use stateright::{Model, Path, Property};
@@ -37,6 +38,26 @@ impl Borrow<State> for Described {
 }
 
 impl<P: Protocol> Explorer<P> {
+    /// Returns the actions of a state with their names. They are sorted by name, because ids differ between worlds.
+    fn offered(&self, state: &State) -> Vec<(Action, String)> {
+        let mut plain = Vec::new();
+        self.0.actions(state, &mut plain);
+        let mut named: Vec<_> =
+            plain.iter().map(|it| (it.clone(), name(&self.0, state, it).to_string())).collect();
+        named.sort_by(|one, other| one.1.cmp(&other.1));
+        named
+    }
+
+    /// Returns the position of the initial state, and of each of a run's actions that changes the state.
+    pub(crate) fn places(&self, run: &Run) -> Vec<usize> {
+        let states = run.steps.iter().skip(1).map(|it| &it.0).chain([&run.last]);
+        let changing = run.steps.iter().zip(states).filter(|(step, next)| step.0 != **next);
+        let place = |((state, action), _): (&(State, Action), _)| {
+            self.offered(state).iter().position(|it| it.0 == *action)
+        };
+        [0].into_iter().chain(changing.map_while(place)).collect()
+    }
+
     /// Describes a state, with a line for each node and for each message in flight.
     fn described(&self, state: State) -> Described {
         let (world, mut text) = (&self.0, String::new());
@@ -61,9 +82,7 @@ impl<P: Protocol> Model for Explorer<P> {
     }
 
     fn actions(&self, Described(state, _): &Described, actions: &mut Vec<Self::Action>) {
-        let mut plain = Vec::new();
-        self.0.actions(state, &mut plain);
-        actions.extend(plain.iter().map(|it| (it.clone(), name(&self.0, state, it).to_string())));
+        actions.extend(self.offered(state));
     }
 
     fn next_state(&self, state: &Described, (action, _): Self::Action) -> Option<Described> {

@@ -2,6 +2,7 @@
 
 pub(crate) mod counterexample;
 pub(crate) mod explorer;
+pub(crate) mod origin;
 pub(crate) mod replay;
 mod sequel;
 

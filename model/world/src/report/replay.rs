@@ -23,7 +23,7 @@ pub(crate) struct Run {
     pub(crate) steps: Vec<(State, Action)>,
     pub(crate) last: State,
     /// Whether the last action panics. `last` is then the state before it.
-    has_panicked: bool,
+    pub(crate) has_panicked: bool,
 }
 
 /// How closely a delivery must match its step in the trace.
@@ -50,6 +50,9 @@ pub(crate) fn follow<P: Protocol>(
             let mut actions = Vec::new();
             // If listing the actions panics, treat the state as having none.
             let _ = caught(|| world.actions(&run.last, &mut actions));
+            if !world.has_all_rates && wanted.what.starts_with("clocks") {
+                actions.extend(caught(|| world.drifts(&run.last)).unwrap_or_default());
+            }
             actions.extend(world.can_lose_all().then_some(Action::LoseAll));
             let names: Vec<_> = actions.iter().map(|it| name(world, &run.last, it)).collect();
             let is_placed = |it: &Step| (it.node, it.from) == (wanted.node, wanted.from);

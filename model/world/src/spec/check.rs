@@ -3,14 +3,19 @@
 use super::WorldSpec;
 use crate::check::audit::{self, Equality};
 use crate::check::{liveness, safety};
+use crate::report::origin::{for_invariants, for_runs};
+use crate::report::replay::{Matching, follow};
 use crate::runs::Runs;
+use crate::world::clock::Clocks;
 use crate::world::protocol::{Bounded, Kind, Property, Trigger};
-use crate::world::{NO_HALT, World, no_halt};
-use ringleader_engine::Spec;
+use crate::world::{Audit, NO_HALT, World, no_halt};
 use ringleader_engine::check::{Listed, Options, Progress, Report, Verdict};
 use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
-use ringleader_engine::spec::{NO_PROPERTY, repeated_property, unknown_property};
-use ringleader_trace::diagram;
+use ringleader_engine::spec::{NO_PROPERTY, confirmed_by, repeated_property, unknown_property};
+use ringleader_engine::{Assumption, Spec};
+use ringleader_trace::{Trace, diagram};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// The reason given for using no reductions in the search for properties of runs.
 const OF_RUNS: &str = "only for the properties of runs, which need every order of steps";
@@ -117,7 +122,111 @@ impl<P: Bounded> WorldSpec<P> {
                 world.watch_halts();
             }
         }
+        Self::begin(&mut world, options).expect("the check has tried these steps");
         world
+    }
+
+    /// Makes the runs of a world begin with the steps that the options name, if they name any.
+    pub(super) fn begin(world: &mut World<P>, options: &Options<'_>) -> Result<(), String> {
+        let Some((trace, count)) = options.from else { return Ok(()) };
+        let steps = for_invariants(&trace.steps[..count], world.is_ordered());
+        let runs = follow(world, &steps, Matching::ByName).map_err(|it| it.to_string())?;
+        let run =
+            runs.into_iter().find(|it| !it.has_panicked).ok_or("no run goes on after a panic")?;
+        world.beginning = Some((run.last, steps));
+        Ok(())
+    }
+
+    fn equality(&self) -> Equality {
+        if self.audit.tests_equality { Equality::Tested } else { Equality::Assumed }
+    }
+
+    /// Checks the model, and every assumption that it does not trust. The report's notes name the others.
+    pub(super) fn audited(
+        &self,
+        options: &Options<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        let tests = |it| !options.trusts(it, &self.trusted);
+        let audit = Arc::new(Audit {
+            tests_equality: tests(Assumption::Hash),
+            tests_symmetry: tests(Assumption::Symmetry),
+            tests_rebase: tests(Assumption::Rebase),
+            tests_forgetting: tests(Assumption::Forgetting),
+            ..Audit::default()
+        });
+        let mut report =
+            Self { audit: Arc::clone(&audit), ..self.clone() }.decide(options, progress);
+        if options.is_example
+            || !matches!(
+                report.verdict,
+                Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Cut { .. }
+            )
+        {
+            return report;
+        }
+        let has_times = self.protocol.clocks() != Clocks::Off;
+        let trusted = [
+            (!audit.tests_equality, "nodes and messages which are equal behave alike"),
+            (
+                !audit.tests_rebase,
+                if has_times {
+                    "`rebase` moves every time"
+                } else {
+                    "`rebase` moves every I/O number"
+                },
+            ),
+            (
+                !audit.tests_forgetting && self.bounds.collect,
+                "what the protocol forgets has no effect",
+            ),
+        ];
+        let trusted: Vec<_> = trusted.iter().filter(|it| it.0).map(|it| it.1).collect();
+        report.notes.extend(
+            (!trusted.is_empty()).then(|| format!("assumes that {}", trusted.join(", and that "))),
+        );
+        report.notes.extend(audit.waits.get().map(|it| {
+            format!("`rebase`: checked in every state, after each wait of up to {it} ticks and each longer power of two")
+        }));
+        if audit.has_full_link.load(Ordering::Relaxed) {
+            report.notes.push(
+                "a full link has held back some steps; a larger capacity allows more runs"
+                    .to_owned(),
+            );
+        }
+        if audit.has_forgotten.load(Ordering::Relaxed) {
+            return self.without_forgetting(report, options, progress);
+        }
+        report
+    }
+
+    /// Confirms a pass by a check in which the protocol forgets nothing.
+    fn without_forgetting(
+        &self,
+        mut first: Report,
+        options: &Options<'_>,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        const WHAT: &str = "forgetting";
+        let mut whole = self.clone();
+        (whole.bounds.collect, whole.protocol) = (false, self.protocol.untidy());
+        let mut options = options.clone();
+        options.time_limit = options.time_limit.map(|it| it.saturating_sub(first.elapsed));
+        if let Some(at) = &mut options.checkpoint {
+            at.path.as_mut_os_string().push(".whole");
+        }
+        let mut second = whole.audited(&options, progress);
+        let (elapsed, cpu) = (
+            first.elapsed + second.elapsed,
+            second.cpu.map(|it| it + first.cpu.unwrap_or_default()),
+        );
+        // Without forgetting, the network may never fall silent, so a vacuous check is a pass here.
+        if matches!(second.verdict, Verdict::Holds | Verdict::Vacuous { .. }) {
+            first.notes.push(confirmed_by(WHAT, Some(second.states as u64), WHAT));
+            return Report { elapsed, cpu, ..first };
+        }
+        second.notes.push(confirmed_by(WHAT, None, WHAT));
+        Report { elapsed, cpu, ..second }
     }
 
     /// Returns the reason why a check cannot be decided, if the requested property is unknown or
@@ -143,11 +252,7 @@ impl<P: Bounded> WorldSpec<P> {
     }
 
     /// Runs the searches that the options ask for. Does not catch panics.
-    pub(super) fn decide(
-        &self,
-        options: &Options<'_>,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Report {
+    fn decide(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
         if let Some(why) = self.refusal(options.property).filter(|_| !options.is_example) {
             return Report::empty(Verdict::Undecided { why });
         }
@@ -188,12 +293,7 @@ impl<P: Bounded> WorldSpec<P> {
         // again.
         if ![NO_PANIC, NO_PROPERTY_PANIC].iter().any(|it| options.ignored.contains(it)) {
             let world = || self.world_with(options.symmetry && self.bounds.symmetry);
-            report.verdict = audit::confirm(report.verdict, &world, self.equality);
-        }
-        if self.equality == Equality::Assumed {
-            report
-                .notes
-                .push("assumes that nodes and messages which are equal behave alike".to_owned());
+            report.verdict = audit::confirm(report.verdict, &world, self.equality());
         }
         report
     }
@@ -306,14 +406,28 @@ impl<P: Bounded> WorldSpec<P> {
         if let Some(at) = &mut options.checkpoint {
             at.path.as_mut_os_string().push(".runs");
         }
-        let report = Listed::check(&self.runs(self.world_for(&options)), &options, progress);
+        let from = options.from.take();
+        let world = self.world_for(&options);
+        let beginning = from.map(|(trace, count)| {
+            let is_exact = self.is_of_runs(&trace.property)
+                || world.is_ordered()
+                || self.protocol.clocks().is_prompt();
+            let steps = &trace.steps[..count];
+            Trace {
+                steps: if is_exact { steps.to_vec() } else { for_runs(steps) },
+                ..trace.clone()
+            }
+        });
+        let options =
+            Options { from: beginning.as_ref().map(|it| (it, it.steps.len())), ..options };
+        let report = Listed::check(&self.runs(world), &options, progress);
         let verdict = match (before.verdict, report.verdict) {
             (open @ (Verdict::Vacuous { .. } | Verdict::Cut { .. }), Verdict::Holds) => open,
             (cut @ Verdict::Cut { .. }, Verdict::Vacuous { .. }) => cut,
             // Run the audit before reporting a violation. A run that makes no progress may be the
             // result of a wrong `rebase` that keeps a timeout from expiring.
             (_, violated @ Verdict::Violated { .. }) => {
-                let doubt = caught(|| audit::doubt(&self.world_with(false), self.equality));
+                let doubt = caught(|| audit::doubt(&self.world_with(false), self.equality()));
                 doubt.ok().flatten().map_or(violated, |why| Verdict::Undecided { why })
             }
             (_, verdict) => verdict,

@@ -5,17 +5,22 @@ use crate::check::swarm::Walker;
 use crate::check::{panics, safety};
 use crate::report::counterexample::describe_start;
 use crate::report::explorer::Explorer;
-use crate::report::replay::replay;
+use crate::report::origin::for_invariants;
+use crate::report::replay::{Matching, follow, replay};
 use crate::world::node::Fsync;
 use crate::world::protocol::{Bounded, Kind};
 use crate::world::{ACTION_KINDS, NO_HALT, PROPERTIES_MAX, World};
-use ringleader_engine::check::{Listed, Options, Progress, ReplayError, Replayed, Report};
+use ringleader_core::machine::Machine;
+use ringleader_engine::check::{
+    Listed, Options, Progress, ReplayError, Replayed, Report, Verdict, Vocabulary,
+};
 use ringleader_engine::search::panics::{NO_PANIC, NO_PROPERTY_PANIC};
 use ringleader_engine::search::{RandomWalk, WalkReport};
 use ringleader_engine::spec::Parameter;
 use ringleader_engine::{Parameters, Tier};
 use ringleader_trace::{Trace, VERSION};
 use stateright::Model;
+use std::any::type_name;
 use std::net::SocketAddr;
 use std::panic::Location;
 
@@ -120,6 +125,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
         if !self.assumptions.is_lossy {
             restrictions.push("no loss for the properties of runs".to_owned());
         }
+        if self.assumptions.becomes_timely {
+            restrictions.push("messages are timely from some point on".to_owned());
+        }
         if self.protocol.clocks().is_prompt() && (crashes > 0 || self.stops > 0) {
             restrictions.push(
                 "steps are atomic, and nodes fail only while no message is on its way".to_owned(),
@@ -157,8 +165,15 @@ impl<P: Bounded> Listed for WorldSpec<P> {
     }
 
     fn check(&self, options: &Options<'_>, progress: &mut dyn FnMut(Progress)) -> Report {
-        let options = &Options { property: options.property.or(self.expected), ..options.clone() };
-        panics::explained(self.name, &|| self.world_for(options), || self.decide(options, progress))
+        let symmetry = options.symmetry && options.from.is_none();
+        let options =
+            &Options { property: options.property.or(self.expected), symmetry, ..options.clone() };
+        if let Err(why) = Self::begin(&mut self.world_with(false), options) {
+            return Report::empty(Verdict::Unusable { why });
+        }
+        panics::explained(self.name, &|| self.world_for(options), || {
+            self.audited(options, progress)
+        })
     }
 
     fn roam(
@@ -193,7 +208,9 @@ impl<P: Bounded> Listed for WorldSpec<P> {
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
         let of_runs = || self.runs(self.world_with(false)).replay(trace);
         if self.is_of_runs(&trace.property) {
-            return of_runs();
+            // The search may have kept more than the protocol's reductions do.
+            let whole = || self.runs(self.world_for_replay(trace, false)).replay(trace);
+            return of_runs().or_else(|error| whole().map_err(|_| error));
         }
         // The search may have kept more than the protocol's reductions do.
         let shows = |it: &Replayed| it.violated.contains(&trace.property.as_str());
@@ -215,6 +232,21 @@ impl<P: Bounded> Listed for WorldSpec<P> {
 
     fn explore(&self, address: SocketAddr) {
         let _ = Explorer(self.world_with(false)).checker().serve(address);
+    }
+
+    fn locate(&self, trace: &Trace, steps: usize) -> Result<Vec<usize>, ReplayError> {
+        let explorer = Explorer(self.world_with(false));
+        let steps = for_invariants(&trace.steps[..steps], explorer.0.is_ordered());
+        Ok(explorer.places(&follow(&explorer.0, &steps, Matching::ByName)?[0]))
+    }
+
+    fn vocabulary(&self) -> Option<Vocabulary> {
+        let types = vec![
+            ("action ", type_name::<<P::Machine as Machine>::Request>()),
+            ("message ", type_name::<<P::Machine as Machine>::Message>()),
+            ("timer ", type_name::<<P::Machine as Machine>::Timer>()),
+        ];
+        self.goal.is_none().then_some(Vocabulary { place: self.place, types })
     }
 
     fn situations(&self) -> Vec<&'static str> {

@@ -4,16 +4,16 @@ mod check;
 mod listed;
 mod reduced;
 
-use crate::check::audit::{self, Equality};
+use crate::check::audit;
 use crate::check::kept::Kept;
 use crate::check::liveness::Goal;
 use crate::check::swarm::Swarm;
-use crate::runs::{Assumptions, Request, Runs};
+use crate::runs::{Assumptions, Request, RunState, Runs};
 use crate::world::protocol::{Bounded, Kind, Predicate, Property, Snapshot};
-use crate::world::{Bounds, World};
+use crate::world::{Audit, Bounds, World};
 use ringleader_engine::check::Reduction;
 use ringleader_engine::spec::{Builder, DEADLOCK, liveness_of_refinement};
-use ringleader_engine::{Fairness, Tier};
+use ringleader_engine::{Assumption, Fairness, Tier};
 use stateright::Model;
 use std::fmt::Debug;
 use std::panic::Location;
@@ -44,7 +44,11 @@ pub struct WorldSpec<P: Bounded> {
     bounds: Bounds,
     stops: u8,
     reductions: Vec<Reduction>,
-    equality: Equality,
+    trusted: Vec<Assumption>,
+    /// What the current check tests completely, and has found.
+    audit: Arc<Audit>,
+    /// The source location of the call that began the model.
+    place: &'static Location<'static>,
     audit_walks: usize,
     kept: Kept<P>,
     swarm: Option<Swarm<P>>,
@@ -78,13 +82,14 @@ type Add<P> = Arc<dyn Fn(Builder<Runs<P>>, &'static str) -> Builder<Runs<P>> + S
 /// be called once for each search.
 fn lift<P: Bounded, T>(
     ask: &Arc<impl Fn(&P, &Snapshot<'_, P>) -> T + Send + Sync + 'static>,
-) -> impl Fn(&Runs<P>, &crate::State) -> T + Send + Sync + 'static {
+) -> impl Fn(&Runs<P>, &RunState) -> T + Send + Sync + 'static {
     let ask = Arc::clone(ask);
     move |runs, state| runs.ask(state, &*ask)
 }
 
 impl<P: Bounded> WorldSpec<P> {
     /// Creates a model with the protocol's own properties.
+    #[track_caller]
     pub fn new(name: &'static str, question: &'static str, protocol: P, bounds: Bounds) -> Self {
         Self {
             name,
@@ -93,7 +98,9 @@ impl<P: Bounded> WorldSpec<P> {
             bounds,
             stops: 0,
             reductions: Vec::new(),
-            equality: Equality::Tested,
+            trusted: Vec::new(),
+            audit: Arc::default(),
+            place: Location::caller(),
             audit_walks: audit::WALKS,
             kept: Kept::default(),
             swarm: None,
@@ -105,7 +112,11 @@ impl<P: Bounded> WorldSpec<P> {
             goal: None,
             added: Vec::new(),
             of_runs: Vec::new(),
-            assumptions: Assumptions { is_lossy: true, is_fair: |_, _| false },
+            assumptions: Assumptions {
+                is_lossy: true,
+                becomes_timely: false,
+                is_fair: |_, _| false,
+            },
             suffix: String::new(),
         }
     }
@@ -119,7 +130,7 @@ impl<P: Bounded> WorldSpec<P> {
         let mut world = World::new(self.protocol.clone(), Bounds { symmetry, ..self.bounds });
         world.allow_stops(self.stops);
         world.keep(self.kept.clone());
-        world.audit_walks = self.audit_walks;
+        (world.audit_walks, world.audit) = (self.audit_walks, Arc::clone(&self.audit));
         world.set_properties(self.of_states());
         world.watch_halts();
         world
@@ -168,7 +179,13 @@ impl<P: Bounded> WorldSpec<P> {
     /// `VIEW` in TLC. The check then does not compare the `Debug` output of equal values, and its
     /// report lists this assumption.
     pub fn trust_hash(self) -> Self {
-        Self { equality: Equality::Assumed, ..self }
+        self.trust(Assumption::Hash)
+    }
+
+    /// Makes the check faster, by making an assumption without a complete check. The report lists it.
+    pub fn trust(mut self, assumption: Assumption) -> Self {
+        self.trusted.push(assumption);
+        self
     }
 
     /// Sets the maximum number of random runs with which a check tests its assumptions and reductions. The default is 60.
@@ -213,6 +230,13 @@ impl<P: Bounded> WorldSpec<P> {
     /// messages that are in flight at the same time still count as one.
     pub fn reliable_network(mut self) -> Self {
         self.assumptions.is_lossy = false;
+        self
+    }
+
+    /// Assumes that from some point on, no message is lost or duplicated, and nothing is slow: a message or a fair step
+    /// that is possible after one step of time happens before the next. Only the properties of runs assume this.
+    pub fn eventually_timely(mut self) -> Self {
+        self.assumptions.becomes_timely = true;
         self
     }
 

@@ -34,13 +34,14 @@ fn describe_off(reduction: Reduction, why: &str) -> String {
 
 /// Returns the report's line about symmetry, if any set of interchangeable nodes has more than one
 /// member.
-fn describe_symmetry(sets: &[ReplicaSet]) -> Option<String> {
+fn describe_symmetry(sets: &[ReplicaSet], is_tested: bool) -> Option<String> {
     let list =
         |set: &ReplicaSet| set.iter().map(|it| it.0.to_string()).collect::<Vec<_>>().join(", ");
     let sets: Vec<_> = sets.iter().filter(|it| it.size() > 1).map(list).collect();
     let sets = sets.join(", or the nodes ");
+    let verb = if is_tested { "checked in every state" } else { "assumes" };
     (!sets.is_empty())
-        .then(|| format!("symmetry: assumes that nothing tells apart the nodes {sets}"))
+        .then(|| format!("symmetry: {verb} that nothing tells apart the nodes {sets}"))
 }
 
 /// Returns the checkpoint for a search that is repeated without the `dropped` reductions. It uses a
@@ -139,7 +140,10 @@ impl<P: Bounded> WorldSpec<P> {
         add_time(&mut spent, &report);
         (report.elapsed, report.cpu) = (spent.elapsed, spent.cpu);
         if matches!(report.verdict, Verdict::Holds) && options.symmetry && self.bounds.symmetry {
-            notes.extend(describe_symmetry(&self.protocol.interchangeable_sets()));
+            notes.extend(describe_symmetry(
+                &self.protocol.interchangeable_sets(),
+                self.audit.tests_symmetry,
+            ));
         }
         Report { notes: taken.into_iter().map(describe).chain(notes).collect(), ..report }
     }

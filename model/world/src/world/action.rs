@@ -4,6 +4,7 @@ use super::{Message, State, World, replicas};
 use crate::world::clock::Clocks;
 use crate::world::node::{Fsync, Node};
 use crate::world::protocol::Protocol;
+use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
 use ringleader_engine::search::panics::WRONG_SETUP;
 
@@ -46,8 +47,27 @@ pub enum Action {
     Cut(u8, u8),
     /// A node stops for good.
     Stop(u8),
-    /// A node's clock [runs ahead](crate::world::clock).
-    RunAhead(u8),
+    /// A node's clock [runs ahead](crate::world::clock): as far as it may if the flag is set, and otherwise by one tick.
+    RunAhead(u8, bool),
+    /// Time passes, and some clock is neither slowest nor fastest. The number has a digit for each node, to the base of
+    /// the fastest rate, which is 1 less than that node's rate.
+    Drift(u32),
+    /// The failure detector of a node changes its mind about a peer.
+    Detect {
+        /// The node.
+        id: u8,
+        /// The peer.
+        peer: u8,
+        /// Whether it now suspects a peer that runs.
+        is_wrong: bool,
+    },
+    /// The messages that are left on a broken connection are lost.
+    Lose {
+        /// The sender.
+        from: u8,
+        /// The receiver.
+        to: u8,
+    },
 }
 
 impl Action {
@@ -60,12 +80,14 @@ impl Action {
             Self::Crash(_) => Some(3),
             Self::Fire(..) => Some(4),
             Self::Ask(..) => Some(5),
-            Self::Pass(_) => Some(6),
+            Self::Pass(_) | Self::Drift(_) => Some(6),
             Self::Pause(_) => Some(7),
             Self::Cut(..) => Some(8),
             Self::Stop(_) => Some(9),
-            Self::RunAhead(_) => Some(10),
+            Self::RunAhead(..) => Some(10),
             Self::Chore(..) => Some(11),
+            Self::Detect { .. } => Some(12),
+            Self::Lose { .. } => Some(13),
             Self::LoseAll => None,
         }
     }
@@ -76,12 +98,11 @@ impl Action {
     pub(super) fn code(&self) -> u32 {
         let (id, other, more) = match *self {
             Self::Deliver { from, to, message } => (to, from, message),
-            Self::Hear { from, to } => (to, from, 0),
-            Self::Persist(id)
-            | Self::Crash(id)
-            | Self::Pause(id)
-            | Self::Stop(id)
-            | Self::RunAhead(id) => (id, 0, 0),
+            Self::Hear { from, to } | Self::Lose { from, to } => (to, from, 0),
+            Self::Detect { id, peer, is_wrong } => (id, peer, is_wrong.into()),
+            Self::RunAhead(id, is_all) => (id, 0, is_all.into()),
+            Self::Drift(rates) => (0, 0, DRIFT | rates),
+            Self::Persist(id) | Self::Crash(id) | Self::Pause(id) | Self::Stop(id) => (id, 0, 0),
             Self::Fire(id, which)
             | Self::Ask(id, which)
             | Self::Chore(id, which)
@@ -104,12 +125,15 @@ impl Action {
             3 => Self::Crash(id),
             4 => Self::Fire(id, which),
             5 => Self::Ask(id, which),
+            6 if code >> DETAIL_FROM >= DRIFT => Self::Drift(code >> DETAIL_FROM ^ DRIFT),
             6 => Self::Pass(which),
             7 => Self::Pause(id),
             8 => Self::Cut(id, which),
             9 => Self::Stop(id),
-            10 => Self::RunAhead(id),
+            10 => Self::RunAhead(id, which == 1),
             11 => Self::Chore(id, which),
+            12 => Self::Detect { id, peer: other, is_wrong: which == 1 },
+            13 => Self::Lose { from: other, to: id },
             _ => return None,
         })
     }
@@ -127,14 +151,15 @@ impl Action {
             | Self::Pause(id)
             | Self::Cut(id, _)
             | Self::Stop(id)
-            | Self::RunAhead(id) => Some(id),
-            Self::LoseAll | Self::Pass(_) => None,
+            | Self::Detect { id, .. }
+            | Self::RunAhead(id, _) => Some(id),
+            Self::LoseAll | Self::Pass(_) | Self::Drift(_) | Self::Lose { .. } => None,
         }
     }
 }
 
 /// The names of the kinds of actions, for coverage.
-pub const ACTION_KINDS: [&str; 12] = [
+pub const ACTION_KINDS: [&str; 14] = [
     "deliver",
     "hear",
     "persist",
@@ -147,6 +172,8 @@ pub const ACTION_KINDS: [&str; 12] = [
     "stop",
     "early tick",
     "chore",
+    "detect",
+    "lose",
 ];
 
 /// The kind field of a code that stands for no action.
@@ -155,6 +182,9 @@ pub(super) const NO_KIND: u8 = 15;
 const DETAIL_FROM: u32 = 10;
 /// The exclusive upper bound on a detail, such as a message id.
 pub(super) const DETAILS_MAX: u32 = 1 << (u32::BITS - DETAIL_FROM);
+
+/// The bit of a time step's detail that marks an [`Action::Drift`].
+const DRIFT: u32 = DETAILS_MAX / 2;
 
 /// Encodes the detail of a code, which identifies the message, timer or request.
 #[inline]
@@ -180,9 +210,16 @@ impl<P: Protocol> World<P> {
                 return;
             }
         }
-        actions.extend(self.arrivals(state));
+        if self.is_ordered() {
+            self.ordered_actions(state, actions);
+        } else {
+            actions.extend(self.arrivals(state));
+        }
         if self.protocol.clocks() != Clocks::Off {
             actions.extend(self.passings(state));
+            if self.has_all_rates {
+                actions.extend(self.drifts(state));
+            }
         }
         let may_stop = self.may_stop(state);
         for id in (0..count).filter(|&id| !self.has_stopped(state, id)) {
@@ -190,11 +227,52 @@ impl<P: Protocol> World<P> {
             actions.extend(may_stop.then_some(Action::Stop(id)));
             for from in (0..count).filter(|&from| from != id) {
                 self.implicit_between(state, (from, id), actions);
+                actions.extend(self.detection(state, id, from));
             }
         }
         if self.sends_eagerly {
             self.prefer_sends(state, actions, first);
         }
+    }
+
+    /// Returns the step in which the failure detector of node `id` changes its mind about `peer`, if it may.
+    fn detection(&self, state: &State, id: u8, peer: u8) -> Option<Action> {
+        let (most, _) = self.extras.detector?;
+        let suspects = self.node(state.nodes[usize::from(id)]).suspects(ReplicaId(peer));
+        if suspects != self.has_stopped(state, peer) {
+            return Some(Action::Detect { id, peer, is_wrong: false });
+        }
+        let mistakes: u8 = self.numbers(&state.nodes).map(|it| self.node(it).mistakes).sum();
+        (!suspects && mistakes < most).then_some(Action::Detect { id, peer, is_wrong: true })
+    }
+
+    /// Returns the time steps in which some clock is neither slowest nor fastest. Of the rates that leave a node in the
+    /// same state, only the lowest is used.
+    pub(crate) fn drifts(&self, state: &State) -> Vec<Action> {
+        let base = self.protocol.clocks().lead().0 + 1;
+        if base <= 2 {
+            return Vec::new();
+        }
+        let fits =
+            base.checked_pow(self.protocol.nodes().into()).is_some_and(|it| it <= DRIFT.into());
+        assert!(fits, "{WRONG_SETUP}{base} rates for each clock have too many combinations");
+        let base = u32::try_from(base).expect("it fits");
+        let mut all = vec![(0, false)];
+        for id in 0..self.protocol.nodes() {
+            let (node, place) = (self.node(state.nodes[usize::from(id)]), base.pow(id.into()));
+            let after = |digit: &u32| {
+                self.cause(state, id, &Action::Drift(digit * place)).map(|it| self.outcome(it).node)
+            };
+            let mut digits: Vec<_> =
+                (if self.is_fast(node) { base - 1 } else { 0 }..base).collect();
+            digits.dedup_by_key(|it| after(it));
+            let is_between = |digit| digit != 0 && digit != base - 1;
+            let longer = |&(rates, has_one): &(u32, bool)| {
+                digits.iter().map(move |&it| (rates + it * place, has_one || is_between(it)))
+            };
+            all = all.iter().flat_map(longer).collect();
+        }
+        all.into_iter().filter(|it| it.1).map(|it| Action::Drift(it.0)).collect()
     }
 
     /// Returns whether a node has stopped permanently.
@@ -227,6 +305,7 @@ impl<P: Protocol> World<P> {
     /// requests.
     pub(super) fn own_actions(&self, state: &State, id: u8, actions: &mut Vec<Action>) {
         let node = self.node(state.nodes[usize::from(id)]);
+        self.note_offer(state.nodes[usize::from(id)], state.ghost);
         if self.may_crash(state, id) {
             actions.push(Action::Crash(id));
         }
@@ -307,8 +386,10 @@ impl<P: Protocol> World<P> {
         if node.may_pause() && self.protocol.may_pause(node) {
             actions.push(Action::Pause(id));
         }
-        if self.has_early_ticks() && !node.is_ahead() {
-            actions.push(Action::RunAhead(id));
+        if self.has_early_ticks() {
+            let left = node.lead_left(&self.protocol).0;
+            actions.extend((left > 0).then_some(Action::RunAhead(id, true)));
+            actions.extend((left > 1).then_some(Action::RunAhead(id, false)));
         }
         if self.protocol.cuts_links() && node.deaf_to().size() == 0 {
             let others = (1_u8..1 << count).filter(|from| from & 1 << id == 0);
@@ -335,13 +416,16 @@ mod tests {
             Action::Pause(3),
             Action::Cut(1, 29),
             Action::Stop(6),
-            Action::RunAhead(5),
+            Action::RunAhead(5, true),
             Action::Chore(2, 4),
+            Action::Detect { id: 1, peer: 6, is_wrong: true },
+            Action::Lose { from: 2, to: 0 },
         ];
         for (kind, action) in (0..).zip(all) {
             assert_eq!(action.kind(), Some(kind));
             assert_eq!(Action::of_code(action.code()), Some(action));
         }
+        assert_eq!(Action::of_code(Action::Drift(300).code()), Some(Action::Drift(300)));
         assert_eq!(Action::of_code(Action::LoseAll.code()), None);
     }
 }

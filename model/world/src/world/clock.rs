@@ -5,11 +5,11 @@
 //! clock keeps running, and its next input is handled late.
 //!
 //! * **Off.** Time is not modeled, and a timer may fire at any step.
-//! * **Free.** Time passes in steps, in each of which a clock advances by 1 or, if it is fast, by
-//!   more. Messages and timers may be delayed arbitrarily. Use this for properties that must hold
-//!   however slow anything is, as long as clock *rates* are bounded. A fast clock may also *run
-//!   ahead*: it makes all but the last of its ticks before the time step, so that its node can act
-//!   before any slow clock has moved.
+//! * **Free.** Time passes in steps, in each of which a clock advances by at least 1 and at most the fastest rate.
+//!   Messages and timers may be delayed arbitrarily. Use this for properties that must hold however slow anything is,
+//!   as long as clock *rates* are bounded. A clock may also *run ahead*: it makes some of its ticks before the time
+//!   step, one by one, so that its node can act before any slow clock has moved. That leads to every state that a rate
+//!   between the two extremes does, so the search for invariants needs no time steps at such rates.
 //! * **Prompt.** Clocks agree, and messages and timers are on time. Each message arrives exactly
 //!   once, in a fixed order, before anything else happens, and time passes only when no timer is
 //!   due. Use this for properties that must hold when the only faults are cut links.
@@ -24,7 +24,7 @@ pub enum Clocks {
     Off,
     /// Time may pass at any step, and clocks may run at different rates.
     Free {
-        /// The rate of a fast clock. In each time step, a clock advances by either 1 or this much.
+        /// The rate of a fast clock. In each time step, a clock advances by at least 1 and at most this much.
         fastest: u64,
         /// How often each node may be paused.
         pauses: u8,

@@ -3,8 +3,10 @@
 //! Packed states refer to nodes, bundles and histories by ids, which are assigned in order of first
 //! use. For each id, the journal records the operation that made its value from earlier values.
 //! Repeating those operations in order restores every id, so a checkpoint stores no values.
+//! It also lists the steps that were computed, so that the [audit](super::complete) of a resumed search covers them.
 
-use super::action::DETAILS_MAX;
+use super::action::{DETAILS_MAX, NO_KIND};
+use super::ordered::BREAK;
 use super::step::Cause;
 use super::{Message, State, World};
 use crate::world::node::Node;
@@ -15,6 +17,7 @@ use ringleader_engine::search::varint::{put_number, take_number};
 use rustc_hash::FxHasher;
 use std::hash::{Hash, Hasher};
 use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
 
 /// The operation that produced an interned value.
 #[derive(Clone, Copy)]
@@ -43,6 +46,8 @@ pub(super) enum Origin<'a> {
     Beginning,
     /// The history that results from adding events to an earlier one.
     History { ghost: u32, events: u32 },
+    /// A message with the ids in it renamed.
+    Retold { message: u32, permutation: usize },
 }
 
 impl<'a> Origin<'a> {
@@ -63,6 +68,9 @@ impl<'a> Origin<'a> {
             Self::Bundle { messages } => [&[10], messages].concat(),
             Self::Beginning => vec![11],
             Self::History { ghost, events } => vec![12, ghost, events],
+            Self::Retold { message, permutation } => {
+                vec![13, message, u32::try_from(permutation).expect("they are few")]
+            }
         }
     }
 
@@ -83,13 +91,28 @@ impl<'a> Origin<'a> {
             [10, ref messages @ ..] => Self::Bundle { messages },
             [11] => Self::Beginning,
             [12, ghost, events] => Self::History { ghost, events },
+            [13, message, permutation] => {
+                Self::Retold { message, permutation: permutation as usize }
+            }
             _ => return None,
         })
     }
 }
 
+/// The first word of an entry that assigns no id: a step that was computed, and the flags of the audit.
+const SEEN: u32 = 14;
+const FLAGS: u32 = 15;
+
+fn put_entry(entries: &mut Vec<u8>, words: &[u32]) {
+    put_number(entries, u32::try_from(words.len()).expect("a bundle is short"));
+    for &word in words {
+        put_number(entries, word);
+    }
+}
+
 impl<P: Protocol> World<P> {
     pub(super) fn number_node(&self, node: Node<P>, origin: Origin<'_>) -> u32 {
+        self.audit.compare_with(&node, &self.nodes);
         self.nodes.number_with::<Node<P>, _>(node, Box::new, |_| self.note(origin))
     }
 
@@ -97,13 +120,14 @@ impl<P: Protocol> World<P> {
     ///
     /// If the world has more than about four million distinct messages.
     pub(super) fn number_message(&self, message: Message<P>, origin: Origin<'_>) -> u32 {
+        self.audit.compare_with(&message, &self.messages);
         let note = |_: &_| self.note(origin);
         let number = self.messages.number_with::<Message<P>, _>(message, |it| it, note);
         assert!(number < DETAILS_MAX, "a world has at most {DETAILS_MAX} different messages");
         number
     }
 
-    /// Interns a bundle. `messages` must be sorted and free of duplicates.
+    /// Interns a bundle. `messages` must be [arranged](Self::arrange).
     pub(super) fn number_bundle(&self, messages: &[u32]) -> u32 {
         let note = |_: &_| self.note(Origin::Bundle { messages });
         self.bundles.number_with::<[u32], _>(messages, Box::from, note)
@@ -111,10 +135,12 @@ impl<P: Protocol> World<P> {
 
     pub(super) fn number_events(&self, events: (ReplicaId, Vec<P::Event>), cause: Cause) -> u32 {
         let note = |_: &_| self.note(Origin::Events { cause });
+        self.audit.compare_with(&events, &self.events);
         self.events.number_with::<(ReplicaId, Vec<P::Event>), _>(events, |it| it, note)
     }
 
     pub(super) fn number_ghost(&self, ghost: P::Ghost, origin: Origin<'_>) -> u32 {
+        self.audit.compare_with(&ghost, &self.ghosts);
         self.ghosts.number_with::<P::Ghost, _>(ghost, |it| it, |_| self.note(origin))
     }
 
@@ -129,18 +155,49 @@ impl<P: Protocol> World<P> {
     /// Appends a new value's origin to the journal. This is called before any other thread sees the
     /// new id, so any value derived from it comes later in the journal.
     fn note(&self, origin: Origin<'_>) {
-        let words = origin.words();
-        let mut entries = self.entries();
-        put_number(&mut entries, u32::try_from(words.len()).expect("a bundle is short"));
-        for word in words {
-            put_number(&mut entries, word);
-        }
+        put_entry(&mut self.entries(), &origin.words());
     }
 
     /// Returns a digest of all interned values, followed by the journal. No thread may intern
     /// values during the call.
     pub(super) fn written(&self) -> Vec<u8> {
-        [&self.digest().to_le_bytes(), &self.entries()[..]].concat()
+        let mut bytes = [&self.digest().to_le_bytes(), &self.entries()[..]].concat();
+        let steps = self.steps_so_far().into_iter().map(|it| it.0);
+        for Cause { node, action, ghost, at_once } in steps.chain(self.offers.iter().map(|it| *it))
+        {
+            put_entry(&mut bytes, &[SEEN, node, action, ghost, at_once.into()]);
+        }
+        let [forgot, full] = [&self.audit.has_forgotten, &self.audit.has_full_link]
+            .map(|it| it.load(Ordering::Relaxed).into());
+        let doubt = self.audit.doubt.get().into_iter().flat_map(|it| it.chars().map(u32::from));
+        put_entry(&mut bytes, &[FLAGS, forgot, full].into_iter().chain(doubt).collect::<Vec<_>>());
+        bytes
+    }
+
+    /// Repeats an entry that assigns no id. Returns `None` if the words are no such entry, or are not valid.
+    fn see_again(&self, words: &[u32]) -> Option<()> {
+        match *words {
+            [SEEN, node, action, ghost, _] if action == u32::from(NO_KIND) => self
+                .nodes
+                .try_get(node)
+                .and(self.ghosts.try_get(ghost))
+                .map(|_| self.note_offer(node, ghost)),
+            [SEEN, node, action, ghost, at_once] => {
+                let cause = Cause { node, action, ghost, at_once: at_once != 0 };
+                self.work_out(cause).map(|_| _ = self.outcome(cause))
+            }
+            [FLAGS, forgot, full, ref doubt @ ..] => {
+                self.audit.has_forgotten.fetch_or(forgot != 0, Ordering::Relaxed);
+                self.audit.has_full_link.fetch_or(full != 0, Ordering::Relaxed);
+                let doubt: String =
+                    doubt.iter().map(|&it| char::from_u32(it)).collect::<Option<_>>()?;
+                if !doubt.is_empty() {
+                    self.audit.doubt.get_or_init(|| doubt);
+                }
+                Some(())
+            }
+            _ => None,
+        }
     }
 
     /// Replays the journal of another process, so that this world assigns the same ids.
@@ -149,6 +206,9 @@ impl<P: Protocol> World<P> {
         while !journal.is_empty() {
             let length = take_number(&mut journal).ok_or(JournalError)?;
             let words: Option<Vec<u32>> = (0..length).map(|_| take_number(&mut journal)).collect();
+            if words.as_deref().and_then(|it| self.see_again(it)).is_some() {
+                continue;
+            }
             let origin = words.as_deref().and_then(Origin::of_words);
             let before = self.numbers_given();
             origin.and_then(|origin| self.make_again(origin)).ok_or(JournalError)?;
@@ -198,12 +258,19 @@ impl<P: Protocol> World<P> {
                 self.gist(node, message)?
             }
             Origin::Bundle { messages } => {
-                let are_known = messages.iter().all(|it| self.messages.try_get(it >> 1).is_some());
+                let are_known =
+                    messages.iter().all(|it| self.messages.try_get((it & !BREAK) >> 1).is_some());
                 are_known.then(|| self.number_bundle(messages))?
             }
             Origin::Events { cause } => {
                 let (after, out) = self.work_out(cause)?;
                 self.number_events((after.id, out.events), cause)
+            }
+            Origin::Retold { message, permutation } => {
+                self.messages
+                    .try_get(message)
+                    .filter(|_| permutation < self.permutations().len())?;
+                self.renamed_message(message, permutation)
             }
             Origin::Beginning => self.first_ghost(),
             Origin::History { ghost, events } => {

@@ -3,7 +3,8 @@
 //!
 //! * **Network.** The network is a set of messages, and delivery does not remove one. Any message may
 //!   therefore arrive late, never, out of order or repeatedly, with no separate actions for these
-//!   faults. A message is dropped once it is obsolete ([`Protocol::concerns`]).
+//!   faults. A message is dropped once it is obsolete ([`Protocol::concerns`]). A cluster may have
+//!   `ordered` links instead.
 //! * **Disk.** A write becomes durable in a separate step, or in the step that issued it ([`Fsync`]).
 //!   A crash loses every write that is not durable, and every effect that waits for one.
 //! * **Time** passes only in worlds that have clocks ([`clock`]). With prompt clocks, each message
@@ -24,28 +25,33 @@ pub mod node;
 pub mod protocol;
 
 mod action;
+mod complete;
 mod explore;
+mod fsync;
 mod journal;
 mod memo;
 mod network;
+mod ordered;
 pub(crate) mod reduce;
 mod step;
 mod untabled;
 mod verdict;
 
 pub use action::{ACTION_KINDS, Action};
+pub(crate) use complete::Audit;
 
 use crate::check::kept::Kept;
 use crate::world::clock::Clocks;
 use crate::world::memo::intern::{AppendOnly, Interner};
 use crate::world::node::{Fsync, Node};
-use crate::world::protocol::{Concern, Kind, Protocol, Snapshot, always};
+use crate::world::protocol::{Concern, Extras, Kind, Protocol, Snapshot, always};
 use crate::world::reduce::permutation::Permutations;
 use dashmap::{DashMap, DashSet};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_engine::check::Reduction;
+use ringleader_trace::Step;
 use rustc_hash::FxBuildHasher;
 use stateright::{Model, Property};
 use std::borrow::Borrow;
@@ -143,6 +149,8 @@ struct Known<P: Protocol> {
     classes: AppendOnly<Box<[u32]>>,
     /// For each bundle, the id of the same messages with their directions reversed.
     flipped: AppendOnly<u32>,
+    /// Maps a bundle and a permutation to the bundle with the ids in its messages renamed.
+    retold: Memo<(u32, usize), u32>,
     steps: Memo<Cause, Outcome>,
     /// Maps a history and a list of events to the history after those events.
     histories: Memo<[u32; 2], u32>,
@@ -169,6 +177,7 @@ impl<P: Protocol> Known<P> {
             places: AppendOnly::new(),
             classes: AppendOnly::new(),
             flipped: AppendOnly::new(),
+            retold: Memo::default(),
             steps: Memo::default(),
             histories: Memo::default(),
             settled: Memo::default(),
@@ -185,6 +194,15 @@ impl<P: Protocol> Known<P> {
 pub struct World<P: Protocol> {
     protocol: P,
     bounds: Bounds,
+    extras: Extras<P>,
+    /// What is tested completely. Copies of a world share it.
+    pub(crate) audit: Arc<Audit>,
+    /// The node states and histories for which a node's own actions were listed, if the audit needs them.
+    offers: DashSet<Cause, FxBuildHasher>,
+    /// The state in which all runs begin instead of the first one, and the steps that lead to it.
+    pub(crate) beginning: Option<(State, Vec<Step>)>,
+    /// Whether the time steps include every [`Action::Drift`].
+    pub(crate) has_all_rates: bool,
     /// How many nodes may stop for good.
     stops: u8,
     /// Whether a step in which a node panics is treated as having no effect, so that a search can
@@ -252,6 +270,11 @@ impl<P: Protocol> World<P> {
             sends_eagerly: false,
             saw_silence: Arc::default(),
             symmetry: Symmetry::new(&interchangeable, protocol.nodes()),
+            extras: protocol.extras(),
+            audit: Arc::default(),
+            offers: DashSet::default(),
+            beginning: None,
+            has_all_rates: protocol.ticks_together(),
             protocol,
             bounds,
             stops: 0,
@@ -307,6 +330,10 @@ impl<P: Protocol> World<P> {
         let dooms = reduction == Reduction::DoomedNode;
         if self.protocol.clocks().is_prompt() {
             Some("with prompt clocks, events have a fixed order")
+        } else if self.is_ordered() {
+            Some("on ordered links, it matters when a message is sent")
+        } else if self.beginning.is_some() {
+            Some("the search begins at a step of a trace")
         } else if dooms
             && self.bounds.fsync.with_crashes_left(self.bounds.crashes) == Fsync::Immediate
         {
@@ -329,7 +356,7 @@ impl<P: Protocol> World<P> {
         let mut world = Self::new(self.protocol.clone(), bounds);
         (world.stops, world.skips_panics) = (self.stops, self.skips_panics);
         world.keep(self.kept.clone());
-        world.audit_walks = self.audit_walks;
+        (world.audit_walks, world.audit) = (self.audit_walks, Arc::clone(&self.audit));
         world.set_properties(self.properties.clone());
         world
     }
@@ -473,7 +500,8 @@ impl<P: Protocol> World<P> {
             "stop" => self.stops > 0,
             // Do not require early ticks, because a clock runs ahead only while its node is waiting
             // for something.
-            "early tick" => false,
+            "early tick" | "lose" => false,
+            "detect" => self.extras.detector.is_some(),
             "chore" => self.protocol.has_chores(),
             _ => true,
         };

@@ -4,6 +4,7 @@
 //! decides for itself which of them are obsolete.
 
 use super::journal::Origin;
+use super::ordered::BREAK;
 use super::{Message, NODES_MAX, World};
 use crate::world::protocol::{Concern, Protocol};
 use ringleader_core::ids::ReplicaId;
@@ -128,7 +129,7 @@ pub(super) fn bundled(message: u32, from: u8, to: u8) -> u32 {
 #[inline]
 pub(super) fn unbundled(it: u32, (low, high): (u8, u8)) -> (u8, u8, u32) {
     let (from, to) = std::hint::select_unpredictable(it & 1 == 0, (low, high), (high, low));
-    (from, to, it >> 1)
+    (from, to, (it & !BREAK) >> 1)
 }
 
 /// Returns how many messages a signature must classify to cover every message in a bundle.
@@ -158,6 +159,11 @@ impl<P: Protocol> World<P> {
     /// Does the work of `settle`, using `said` to classify the messages.
     pub(super) fn sift(&self, bundles: [u32; 2], ends: [End; 2], said: &impl Ends) -> Settled {
         let [before, sent] = bundles.map(|it| &self.bundles.get(it)[..]);
+        let fate = |said, it| {
+            let fate = fate(said, it);
+            self.audit.note_forgetting(fate != Fate::Stays);
+            fate
+        };
         let stays = |&it: &u32| match fate(said, it) {
             Fate::Stays => Some(it),
             Fate::Shrinks => {
@@ -170,8 +176,7 @@ impl<P: Protocol> World<P> {
         for it in before.iter().chain(sent) {
             left.extend(stays(it));
         }
-        left.sort_unstable();
-        left.dedup();
+        self.arrange(&mut left);
         let number = |messages: &[u32], (likely, its): (u32, &[u32])| match messages {
             [] => EMPTY,
             _ if messages == its => likely,
@@ -222,9 +227,7 @@ impl<P: Protocol> World<P> {
             bundles[usize::from(to.0)].push(message);
         }
         bundles.map(|mut bundle| {
-            // The network is a set, so remove duplicates.
-            bundle.sort_unstable();
-            bundle.dedup();
+            self.arrange(&mut bundle);
             if bundle.is_empty() { EMPTY } else { self.number_bundle(&bundle) }
         })
     }
@@ -233,7 +236,7 @@ impl<P: Protocol> World<P> {
     pub(super) fn flipped(&self, bundle: u32) -> u32 {
         *self.known.flipped.get_or_fill(bundle as usize, || {
             let mut messages: Vec<u32> = self.bundles.get(bundle).iter().map(|it| it ^ 1).collect();
-            messages.sort_unstable();
+            self.arrange(&mut messages);
             self.number_bundle(&messages)
         })
     }

@@ -11,6 +11,8 @@ use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_core::quorum::ReplicaSet;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+pub use super::fsync::Fsync;
+
 type M<P> = <P as Protocol>::Machine;
 
 /// A node's state. Everything in it is relative: pending writes are numbered from the oldest.
@@ -34,12 +36,16 @@ pub struct Node<P: Protocol> {
     elapsed: Tick,
     /// Whether the node is paused. Its clock then keeps running, so its next input is handled late.
     paused: bool,
-    /// Whether the node's clock has already made all but the last tick of the next time step.
-    is_ahead: bool,
+    /// How many ticks of the next time step the node's clock has already made.
+    ahead: Tick,
     /// The number of times that the node may still be paused.
     pauses_left: u8,
     /// The senders whose messages no longer arrive here.
     deaf_to: ReplicaSet,
+    /// The nodes that its failure detector suspects, as a bit mask.
+    suspects: u8,
+    /// How often its failure detector has suspected a running node.
+    pub(crate) mistakes: u8,
     /// Whether the node has stopped for good.
     has_stopped: bool,
     /// The first invariant that was violated on this node.
@@ -58,41 +64,6 @@ impl<P: Protocol> Waiting<P> {
         match self {
             Self::Send { to, message } => Self::Send { to: name(*to), message: message.clone() },
             Self::Answer { .. } => self.clone(),
-        }
-    }
-}
-
-/// When writes become durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Fsync {
-    /// Each write becomes durable in a separate step, in order. A crash may happen before, between
-    /// or after these steps.
-    OwnStep {
-        /// The maximum number of pending writes on one node. If a step issues more, the oldest
-        /// become durable within that step.
-        pending_max: usize,
-    },
-    /// Like `OwnStep` while a crash may still follow, and like `Immediate` afterward. After the
-    /// last crash no write can be lost, and the network may delay the messages that a write
-    /// releases anyway. Writes that are pending at the last crash become durable before anything
-    /// else happens.
-    OwnStepUntilLastCrash {
-        /// The maximum number of pending writes on one node, as in `OwnStep`.
-        pending_max: usize,
-    },
-    /// Each write becomes durable within the step that issued it, so a crash loses only volatile
-    /// state.
-    Immediate,
-}
-
-impl Fsync {
-    /// Returns the mode that applies to a step after which `crashes` more crashes may happen.
-    #[must_use]
-    pub(crate) fn with_crashes_left(self, crashes: u8) -> Self {
-        match self {
-            Self::OwnStepUntilLastCrash { .. } if crashes == 0 => Self::Immediate,
-            Self::OwnStepUntilLastCrash { pending_max } => Self::OwnStep { pending_max },
-            Self::OwnStep { .. } | Self::Immediate => self,
         }
     }
 }
@@ -120,7 +91,16 @@ pub enum NodeEvent<P: Protocol> {
     /// The node stops for good.
     Stop,
     /// The node's clock [runs ahead](crate::world::clock).
-    RunAhead,
+    RunAhead(Tick),
+    /// The node's failure detector begins to suspect a peer, or ceases to.
+    Detect {
+        /// The peer.
+        peer: ReplicaId,
+        /// Whether it is suspected from now on.
+        is_suspected: bool,
+        /// Whether it is suspected although it runs.
+        is_wrong: bool,
+    },
     /// The host takes a background action.
     Chore(u8),
     /// A timer fires.
@@ -132,6 +112,13 @@ pub enum NodeEvent<P: Protocol> {
         /// The request itself.
         request: <M<P> as Machine>::Request,
     },
+}
+
+impl<P: Protocol> NodeEvent<P> {
+    /// Returns whether the event only advances the node's clock.
+    pub(crate) fn is_of_time(&self) -> bool {
+        matches!(self, Self::Pass(_) | Self::RunAhead(_))
+    }
 }
 
 /// A recorded call of a node's machine and its effects, so that another driver can repeat the call
@@ -180,6 +167,8 @@ pub struct Outbox<P: Protocol> {
     pub marks: u32,
     /// The first invariant that was violated in this step.
     pub violation: Option<&'static str>,
+    /// The kind of the step's message, request or timer, for coverage.
+    pub(crate) kind: &'static str,
     /// The calls of the machine in this step, if they are being recorded.
     calls: Option<Vec<Call<P>>>,
 }
@@ -192,6 +181,7 @@ impl<P: Protocol> Default for Outbox<P> {
             tell: VecDeque::new(),
             marks: 0,
             violation: None,
+            kind: "",
             calls: None,
         }
     }
@@ -238,6 +228,10 @@ impl<P: Protocol> Node<P> {
         let (disk, host) = (<M<P> as Machine>::Durable::default(), P::Host::default());
         let mut node = Self::recover(protocol, (id, disk), (host, LogIndex::ZERO), out);
         node.hear_host(protocol, out);
+        // Messages that wait for the disk would lose their order.
+        while protocol.extras().link_capacity.is_some() && !node.pending.is_empty() {
+            node.persist_oldest(protocol, out);
+        }
         Self { violation: out.violation, ..node }
     }
 
@@ -265,7 +259,9 @@ impl<P: Protocol> Node<P> {
             timers: BTreeMap::new(),
             elapsed: Tick(0),
             paused: false,
-            is_ahead: false,
+            ahead: Tick(0),
+            suspects: 0,
+            mistakes: 0,
             pauses_left: protocol.clocks().pauses(),
             deaf_to: ReplicaSet::default(),
             has_stopped: false,
@@ -363,7 +359,13 @@ impl<P: Protocol> Node<P> {
             timers: self.timers.clone(),
             elapsed: self.elapsed,
             paused: self.paused,
-            is_ahead: self.is_ahead,
+            ahead: self.ahead,
+            suspects: (0..7)
+                .map(ReplicaId)
+                .filter(|&it| self.suspects(it))
+                .map(|it| 1 << name(it).0)
+                .sum(),
+            mistakes: self.mistakes,
             pauses_left: self.pauses_left,
             deaf_to: self.deaf_to.iter().map(name).collect(),
             has_stopped: self.has_stopped,
@@ -436,7 +438,27 @@ impl<P: Protocol> Node<P> {
 
     /// Returns whether the node's clock has run ahead since the last time step.
     pub(crate) fn is_ahead(&self) -> bool {
-        self.is_ahead
+        self.ahead > Tick(0)
+    }
+
+    /// Returns how much further the node's clock may run ahead.
+    pub(crate) fn lead_left(&self, protocol: &P) -> Tick {
+        Tick(protocol.clocks().lead().0 - self.ahead.0)
+    }
+
+    /// Returns whether the node's failure detector suspects `peer`.
+    pub(crate) fn suspects(&self, peer: ReplicaId) -> bool {
+        self.suspects & 1 << peer.0 != 0
+    }
+
+    /// Applies `change` to each message that waits for the disk.
+    pub(crate) fn change_waiting(&mut self, change: &dyn Fn(&mut <M<P> as Machine>::Message)) {
+        for (after, mut what) in std::mem::take(&mut self.waiting) {
+            if let Waiting::Send { message, .. } = &mut what {
+                change(message);
+            }
+            self.waiting.insert((after, what));
+        }
     }
 
     /// Returns the senders whose messages no longer arrive here.
@@ -484,14 +506,14 @@ impl<P: Protocol> Node<P> {
         match what {
             NodeEvent::Pass(time) => {
                 node.pass(protocol, *time, out);
-                node.is_ahead = false;
+                node.ahead = Tick(0);
                 return node;
             }
-            NodeEvent::RunAhead => {
-                node.pass(protocol, protocol.clocks().lead(), out);
+            NodeEvent::RunAhead(time) => {
+                node.pass(protocol, *time, out);
                 // If the extra ticks change nothing, running ahead is the same as being slow in the
                 // next time step, so do not record it.
-                node.is_ahead = node != *self;
+                node.ahead.0 += if node == *self { 0 } else { time.0 };
                 return node;
             }
             NodeEvent::Pause => {
@@ -507,6 +529,7 @@ impl<P: Protocol> Node<P> {
                 // A stopped node keeps its pending writes, which never become durable, because the
                 // machine's state may depend on them.
                 (node.has_stopped, node.deaf_to) = (true, ReplicaSet::default());
+                node.suspects = 0;
                 node.waiting.clear();
                 node.timers.clear();
                 return node;
@@ -521,6 +544,13 @@ impl<P: Protocol> Node<P> {
                     let (from, message) = (*from, message.clone());
                     node.feed(protocol, Input::Receive { from, message }, out);
                 }
+            }
+            &NodeEvent::Detect { peer, is_suspected, is_wrong } => {
+                node.suspects ^= 1 << peer.0;
+                node.mistakes += u8::from(is_wrong);
+                let (_, tell) =
+                    protocol.extras().detector.expect("only a failure detector detects");
+                node.feed(protocol, Input::Told(tell(peer, is_suspected)), out);
             }
             NodeEvent::Persist => node.persist_oldest(protocol, out),
             NodeEvent::Crash => {
@@ -585,8 +615,8 @@ impl<P: Protocol> Node<P> {
         }
         let host = protocol.after_crash(&self);
         let node = Self::recover(protocol, (self.id, self.disk), host, out);
-        let Self { violation, pauses_left, deaf_to, .. } = self;
-        Self { pauses_left, deaf_to, violation, ..node }
+        let Self { violation, pauses_left, deaf_to, mistakes, .. } = self;
+        Self { pauses_left, deaf_to, mistakes, violation, ..node }
     }
 
     fn persist_oldest(&mut self, protocol: &P, out: &mut Outbox<P>) {
@@ -719,7 +749,11 @@ impl<P: Protocol> Node<P> {
                 out.violate(broken);
             }
         } else {
-            self.waiting.insert((after, what));
+            let entry = (after, what);
+            if self.waiting.get(&entry).is_some_and(|it| *it != entry) {
+                out.violate("MACHINE: `Ord` tells apart the messages that `PartialEq` does");
+            }
+            self.waiting.insert(entry);
         }
     }
 }

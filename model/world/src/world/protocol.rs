@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub use ringleader_engine::search::Kind;
 
 /// The traits that a value needs to be part of an explored state. Derive them. A hand-written
-/// `PartialEq` that omits a field merges states, and the check can detect that only on random runs.
+/// `PartialEq` that omits a field merges states, which makes the check undecided.
 pub trait Explored: Clone + Debug + Eq + Hash + Send + Sync + 'static {}
 impl<T: Clone + Debug + Eq + Hash + Send + Sync + 'static> Explored for T {}
 
@@ -328,6 +328,11 @@ pub trait Protocol: Explored + Ord {
     fn rename(&self, _node: &Node<Self>, _name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
         panic!("a protocol that does not say how to rename its nodes has no symmetry")
     }
+    /// Returns the parts of a world that only a [`Cluster`](crate::Cluster) can ask for.
+    #[doc(hidden)]
+    fn extras(&self) -> Extras<Self> {
+        Extras { link_capacity: None, detector: None, rename_message: None }
+    }
     /// Returns the names of the coverage marks that a check must hit. See [`Outbox::mark`]. The
     /// first must be the name of [`crate::world::node::MARK_LOST_WRITE`].
     fn marks(&self) -> &'static [&'static str] {
@@ -392,6 +397,21 @@ pub trait Protocol: Explored + Ord {
         format!("{:?}", node.machine)
     }
 }
+
+/// The result of [`Protocol::extras`].
+#[doc(hidden)]
+pub struct Extras<P: Protocol> {
+    /// The number of messages at which a link is full, if links are ordered.
+    pub(crate) link_capacity: Option<u8>,
+    /// How often a failure detector may be wrong, and how it tells a machine that it suspects a node or no longer does.
+    pub(crate) detector: Option<(u8, Tell<P>)>,
+    pub(crate) rename_message: Option<Rename<<P::Machine as Machine>::Message>>,
+}
+
+type Tell<P> = fn(ReplicaId, bool) -> <<P as Protocol>::Machine as Machine>::Told;
+
+/// A function that returns a value with its second argument applied to every node id in it.
+pub type Rename<V> = fn(&V, &dyn Fn(u8) -> u8) -> V;
 
 /// The relevance of a message to its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

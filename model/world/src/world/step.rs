@@ -10,7 +10,7 @@ use ringleader_engine::search::panics::{WRONG_SETUP, caught};
 use ringleader_engine::spec::kind_of;
 
 /// All the inputs that determine one step of one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Cause {
     /// The id of the node's state.
     pub(super) node: u32,
@@ -24,7 +24,7 @@ pub(super) struct Cause {
 
 impl Cause {
     /// Returns the cause of a node's first start, which has no previous state.
-    fn start(id: u8) -> Self {
+    pub(super) fn start(id: u8) -> Self {
         Self { node: NOBODY, action: id.into(), ghost: 0, at_once: false }
     }
 }
@@ -38,6 +38,8 @@ pub(super) struct Outcome {
     /// The interned id of the step's events and their node, or `UNEVENTFUL`.
     pub(super) events: u32,
     pub(super) marks: u32,
+    /// See [`Outbox::kind`].
+    pub(super) kind: &'static str,
 }
 
 /// The value of `Outcome::events` for a step without events.
@@ -59,6 +61,9 @@ impl<P: Protocol> World<P> {
 
     /// Like [`Self::first_state`], but does not evaluate the properties.
     pub(crate) fn started(&self) -> State {
+        if let Some((state, _)) = &self.beginning {
+            return state.clone();
+        }
         let starts: Vec<_> =
             (0..self.protocol.nodes()).map(|id| self.outcome(Cause::start(id))).collect();
         let nodes = std::array::from_fn(|id| starts.get(id).map_or(NOBODY, |it| it.node));
@@ -82,7 +87,10 @@ impl<P: Protocol> World<P> {
         let mut next = state.clone();
         let mut marks = 0;
         if let Some(id) = action.subject() {
-            let outcome = self.outcome(self.cause(state, id, action)?);
+            let mut outcome = self.outcome(self.cause(state, id, action)?);
+            if self.is_ordered() {
+                outcome = self.before_sends(&mut next, (id, action), outcome)?;
+            }
             // With prompt clocks, each message arrives only once.
             if let Action::Deliver { from, message, .. } = *action
                 && self.protocol.clocks().is_prompt()
@@ -92,6 +100,8 @@ impl<P: Protocol> World<P> {
             }
             self.apply(&mut next, id, matches!(action, Action::Crash(_)), &outcome);
             marks = outcome.marks;
+        } else if let Action::Lose { from, to } = *action {
+            self.lose(&mut next, from, to);
         } else {
             for id in 0..self.protocol.nodes() {
                 next.nodes[usize::from(id)] = self.outcome(self.cause(state, id, action)?).node;
@@ -158,7 +168,7 @@ impl<P: Protocol> World<P> {
             } else {
                 work()
             };
-            let Outbox { sends, events, marks, .. } = out;
+            let Outbox { sends, events, marks, kind, .. } = out;
             assert!(
                 sends.iter().all(|it| it.0 != after.id),
                 "{WRONG_SETUP}a node sends a message to itself, which a world has no link for: handle it within the step"
@@ -173,8 +183,8 @@ impl<P: Protocol> World<P> {
             // Many steps leave the node unchanged, and comparing it is cheaper than hashing it.
             let is_same = self.nodes.try_get(cause.node).is_some_and(|before| after == **before);
             let node =
-                if is_same { cause.node } else { self.number_node(after, Origin::Step { cause }) };
-            Outcome { node, sends, events, marks }
+                if is_same { self.audit.compare(&after, self.node(cause.node)); cause.node } else { self.number_node(after, Origin::Step { cause }) };
+            Outcome { node, sends, events, marks, kind }
         })
     }
 
@@ -187,7 +197,7 @@ impl<P: Protocol> World<P> {
         }
         let fsync = if cause.at_once { Fsync::Immediate } else { self.bounds.fsync };
         let what = self.node_event_of(cause)?;
-        let (mut after, out) = self.node(cause.node).after(&self.protocol, &what, fsync);
+        let (mut after, mut out) = self.node(cause.node).after(&self.protocol, &what, fsync);
         let kind = match &what {
             NodeEvent::Deliver { message, .. } => kind_of(message),
             NodeEvent::Request { request, .. } => kind_of(request),
@@ -198,14 +208,18 @@ impl<P: Protocol> World<P> {
             | NodeEvent::Pause
             | NodeEvent::Cut(_)
             | NodeEvent::Stop
-            | NodeEvent::RunAhead
+            | NodeEvent::RunAhead(_)
+            | NodeEvent::Detect { .. }
             | NodeEvent::Chore(_) => "",
         };
         if !self.received.contains(kind) {
             self.received.insert(kind);
         }
+        out.kind = kind;
         if self.tidies() {
+            let whole = self.audit.tests_forgetting.then(|| after.clone());
             self.protocol.tidy(&mut after);
+            self.audit.note_forgetting(whole.is_some_and(|it| it != after));
         }
         if self.forgets_waiting {
             after.wait_once();
@@ -215,7 +229,7 @@ impl<P: Protocol> World<P> {
 
     /// Decodes the event that a cause applies to its node. Returns `None` if the event is not
     /// possible, because a journal that was read from a file may contain anything.
-    fn node_event_of(&self, cause: Cause) -> Option<NodeEvent<P>> {
+    pub(super) fn node_event_of(&self, cause: Cause) -> Option<NodeEvent<P>> {
         let node = self.nodes.try_get(cause.node)?;
         Some(match Action::of_code(cause.action)? {
             Action::Deliver { from, message, .. } if from < self.protocol.nodes() => {
@@ -234,18 +248,32 @@ impl<P: Protocol> World<P> {
                 NodeEvent::Chore(self.protocol.chores(node).into_iter().nth(nth.into())?)
             }
             // A clock that has run ahead has one tick of this step left.
-            Action::Pass(_) if node.is_ahead() => NodeEvent::Pass(Tick(1)),
+            Action::Pass(_) | Action::Drift(_) if node.is_ahead() => NodeEvent::Pass(Tick(1)),
             Action::Pass(way) => NodeEvent::Pass(self.protocol.clocks().advance(way, node.id.0)),
             Action::Pause(_) if node.may_pause() => NodeEvent::Pause,
             Action::Cut(_, from) => NodeEvent::Cut(replicas(from)),
             Action::Stop(_) => NodeEvent::Stop,
-            Action::RunAhead(_) => NodeEvent::RunAhead,
+            Action::Drift(rates) => NodeEvent::Pass(Tick(self.digit(rates, node.id.0) + 1)),
+            Action::RunAhead(_, true) => NodeEvent::RunAhead(node.lead_left(&self.protocol)),
+            Action::RunAhead(_, false) => NodeEvent::RunAhead(Tick(1)),
+            Action::Detect { peer, is_wrong, .. } if self.extras.detector.is_some() => {
+                let peer = ReplicaId(peer);
+                NodeEvent::Detect { peer, is_suspected: !node.suspects(peer), is_wrong }
+            }
             Action::Deliver { .. }
             | Action::Hear { .. }
             | Action::Persist(_)
             | Action::Pause(_)
+            | Action::Detect { .. }
+            | Action::Lose { .. }
             | Action::LoseAll => return None,
         })
+    }
+
+    /// Returns the digit of node `id` in an [`Action::Drift`].
+    pub(super) fn digit(&self, rates: u32, id: u8) -> u64 {
+        let base = self.protocol.clocks().lead().0 + 1;
+        u64::from(rates) / base.saturating_pow(id.into()) % base
     }
 
     /// Returns the node at which an action happens, and the event that it applies to that node.
@@ -288,6 +316,7 @@ impl<P: Protocol> World<P> {
             for event in told {
                 self.protocol.remember(&mut history, *id, event);
             }
+            self.test_history(self.ghosts.get(ghost), self.events.get(events), &history);
             self.number_ghost(history, Origin::History { ghost, events })
         })
     }

@@ -2,8 +2,8 @@
 //! step directly from the world's definition, which is several times slower.
 //!
 //! The tables look up a node's steps independently of the other nodes, and their rows have room for
-//! five nodes. They therefore do not support larger worlds, prompt clocks, or a bound on the number
-//! of nodes that stop permanently.
+//! five nodes. They therefore do not support larger worlds, prompt clocks, ordered links, failure
+//! detectors, ids in messages, or a bound on the number of nodes that stop permanently.
 
 use super::memo::{AnyWorker, TABLED_MAX};
 use super::network::{EMPTY, LINKS_MAX};
@@ -16,7 +16,13 @@ use ringleader_engine::search::varint::{put_number, take_number};
 impl<P: Protocol> World<P> {
     /// Returns whether the tables cover this world.
     pub(super) fn is_tabled(&self) -> bool {
-        self.size().0 <= TABLED_MAX && self.stops == 0 && !self.protocol.clocks().is_prompt()
+        self.size().0 <= TABLED_MAX
+            && self.stops == 0
+            && !self.protocol.clocks().is_prompt()
+            && !self.is_ordered()
+            && self.extras.detector.is_none()
+            && !self.renames_messages()
+            && !(self.has_all_rates && self.protocol.clocks().lead().0 > 1)
     }
 }
 

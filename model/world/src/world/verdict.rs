@@ -52,6 +52,13 @@ impl<P: Protocol> World<P> {
 
     /// Evaluates the properties of `part`, and returns the bit mask of those that hold.
     pub(super) fn judge(&self, part: Part, subject: &Subject) -> u32 {
+        let verdict = self.evaluate(part, subject);
+        self.test_properties(part, subject, verdict);
+        verdict
+    }
+
+    /// Like [`Self::judge`], but does not test the symmetry.
+    pub(super) fn evaluate(&self, part: Part, subject: &Subject) -> u32 {
         let (numbers, ghost) = (self.numbers(&subject.nodes), self.ghosts.get(subject.ghost));
         // `holds` returns `None` for a predicate of the other part.
         let bits = |holds: &dyn Fn(&Predicate<P>) -> Option<bool>| {

@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod causes;
+mod designer;
 mod drift;
+mod generated;
 mod guards;
 mod interruptions;
 mod naive;

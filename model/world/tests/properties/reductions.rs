@@ -201,5 +201,8 @@ fn a_search_that_is_repeated_without_a_reduction_is_saved_and_resumed() {
 fn a_pass_names_the_nodes_that_symmetry_has_merged() {
     let spec = timed(WRITES, Bounds { symmetry: true, ..SLOW }).always("ANY", |_, _| true);
     let report = ask(&spec, &[], Engine::Own);
-    assert_eq!(report.notes, ["symmetry: assumes that nothing tells apart the nodes 0, 1"]);
+    assert_eq!(
+        report.notes,
+        ["symmetry: checked in every state that nothing tells apart the nodes 0, 1"]
+    );
 }

@@ -389,6 +389,7 @@ impl Model for Resending {
 fn check(name: &'static str, writes: &'static [&'static [usize]], states: usize) {
     let model = Resending { writes, runs: Mutex::default() };
     Spec::new(name, "whether a write that the served router resends takes effect once", model)
+        .trust_hash()
         .trigger("RESEND-2", |_, state| state.told().any(|it| matches!(it.1, Told::Done(_))))
         .trigger("RESEND-3", |_, state| state.told().any(|it| it.1 == Told::NoEffect))
         .states(states)

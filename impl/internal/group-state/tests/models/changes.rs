@@ -352,6 +352,7 @@ fn check(name: &'static str, mut cluster: Cluster, scripts: &[&[Program]], state
     let model =
         Changes { cluster: Mutex::new(cluster), views: Mutex::default(), has_stream, splits_table };
     Spec::new(name, "whether an index and a stream follow their table", model)
+        .trust_hash()
         .goal("INDEX-4", Changes::is_delivered)
         .reliable(|action| matches!(action, Action::Deliver(..) | Action::Begin(_)))
         .states(states)

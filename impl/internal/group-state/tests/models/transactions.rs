@@ -446,7 +446,8 @@ impl Scenario {
         let takes_locks = clients.iter().any(|it| matches!(it, Client::TwoPhase(_)));
         let (cluster, clients) = (Mutex::new(self.cluster), clients.to_vec());
         let model = Transactions { cluster, clients, probes, doomed: self.doomed, wanted };
-        let mut spec = Spec::new(name, "whether transactions are atomic and isolated", model);
+        let mut spec =
+            Spec::new(name, "whether transactions are atomic and isolated", model).trust_hash();
         if takes_locks {
             spec = spec.goal("TXN-3", Transactions::is_clean).reliable(Action::is_background);
         }

@@ -6,7 +6,16 @@ use ringleader_engine::{Adjustable, Parameters};
 use ringleader_world::check::liveness::Goal;
 use ringleader_world::node::Fsync;
 use ringleader_world::protocol::{Bounded, Protocol, Snapshot};
-use ringleader_world::{ACTION_KINDS, Bounds, Reduction, World, WorldSpec};
+use ringleader_world::{ACTION_KINDS, Assumption, Bounds, Reduction, World, WorldSpec};
+
+/// Lets a model trust every assumption, because the complete checks would take many times as long as its search. Random
+/// runs still test most of them, the nightly checks distrust `Hash`, and each report names what it trusted.
+pub(crate) fn trusting<P: Bounded>(spec: WorldSpec<P>) -> WorldSpec<P> {
+    spec.trust_hash()
+        .trust(Assumption::Symmetry)
+        .trust(Assumption::Rebase)
+        .trust(Assumption::Forgetting)
+}
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
 pub struct Entry<P: Protocol = GroupProtocol> {
@@ -93,6 +102,7 @@ impl<P: Bounded> Entry<P> {
     /// Returns the model in the form that the checker runs.
     pub fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
+        let spec = trusting(spec);
         let spec = spec.unreachable(self.unreachable).unreachable(self.protocol.ruled_out());
         let mut spec =
             self.reductions.iter().copied().fold(spec.states(self.pinned), WorldSpec::reduce);

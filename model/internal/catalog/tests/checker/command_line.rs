@@ -238,7 +238,11 @@ fn both_engines_say_the_same() {
         ["verdict", "states", "transitions", "coverage"].map(|field| found[field].clone())
     });
     assert_eq!(own[..2], [json!("holds"), json!(160)]);
-    assert_eq!(own, stateright);
+    assert_eq!(own[..3], stateright[..3]);
+    // Only the built-in engine goes on to count each kind of message.
+    let [own, stateright] = [&own, &stateright].map(|it| it[3].as_array().unwrap());
+    assert!(own.starts_with(stateright), "{own:?}");
+    assert!(own.iter().any(|it| it["name"] == "message Vote"), "{own:?}");
 }
 
 #[test]

@@ -155,7 +155,10 @@ impl<'r, P: Protocol> Run<'r, P> {
             NodeEvent::Fire(_) => Local::Timer,
             NodeEvent::Request { .. } => Local::Request,
             NodeEvent::Chore(_) => Local::Chore,
-            NodeEvent::Cut(_) | NodeEvent::Stop | NodeEvent::RunAhead => return None,
+            NodeEvent::Cut(_)
+            | NodeEvent::Stop
+            | NodeEvent::RunAhead(_)
+            | NodeEvent::Detect { .. } => return None,
         };
         let distance = |it: &NodeEvent<P>| match (it, event) {
             (NodeEvent::Request { request: new, .. }, NodeEvent::Request { request: old, .. }) => {

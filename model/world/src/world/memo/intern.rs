@@ -107,6 +107,16 @@ impl<T: Eq + Hash> Interner<T> {
         number
     }
 
+    /// Returns the interned value that equals `value`, if there is one.
+    pub(crate) fn find<Q: Eq + Hash>(&self, value: &Q) -> Option<&T>
+    where
+        T: Borrow<Q>,
+    {
+        let hash = FxBuildHasher.hash_one(value);
+        let is_it = |it: &(u64, u32)| it.0 == hash && self.get(it.1).borrow() == value;
+        self.numbers().find(hash, is_it).map(|it| self.get(it.1))
+    }
+
     /// Returns the value with this id.
     pub(crate) fn get(&self, number: u32) -> &T {
         self.try_get(number).expect("only numbers given by `number` are asked for")

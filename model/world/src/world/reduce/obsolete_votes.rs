@@ -59,6 +59,7 @@ impl<P: Protocol> World<P> {
     pub(in crate::world) fn released(&self, node: u32, upto: u8) -> u32 {
         self.known.released.get_or_compute([node, upto.into()], || {
             let after = self.protocol.forget_promises(self.node(node), upto.into());
+            self.audit.note_forgetting(after != *self.node(node));
             self.number_node(after, Origin::Released { node, upto })
         })
     }

@@ -13,8 +13,10 @@
 use crate::world::journal::Origin;
 use crate::world::network::{ENDS, link};
 use crate::world::node::NodeEvent;
+use crate::world::ordered::BREAK;
 use crate::world::protocol::Protocol;
 use crate::world::reduce::permutation::Permutations;
+use crate::world::step::Cause;
 use crate::world::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
@@ -179,10 +181,46 @@ impl<P: Protocol> World<P> {
 
     /// Returns the id of a node state after renaming by `permutation`.
     pub(in crate::world) fn image(&self, node: u32, permutation: u8) -> u32 {
-        let names = self.permutations().get(permutation.into());
-        let name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
-        let renamed = self.protocol.rename(self.node(node), &name);
+        let name = self.namer(permutation.into());
+        let mut renamed = self.protocol.rename(self.node(node), &name);
+        if let Some(rename) = self.extras.rename_message {
+            renamed.change_waiting(&|it| *it = rename(it, &|id| name(ReplicaId(id)).0));
+        }
         self.number_node(renamed, Origin::Renamed { node, permutation })
+    }
+
+    /// Returns a permutation as a function. It leaves an id that no node has, such as a placeholder, as it is.
+    pub(in crate::world) fn namer(&self, permutation: usize) -> impl Fn(ReplicaId) -> ReplicaId {
+        let names = self.permutations().get(permutation);
+        |id| names.get(usize::from(id.0)).map_or(id, |&it| ReplicaId(it))
+    }
+
+    /// Returns whether a renaming changes the contents of messages.
+    pub(in crate::world) fn renames_messages(&self) -> bool {
+        self.extras.rename_message.is_some() && self.is_symmetric()
+    }
+
+    /// Returns the id of a message whose contents are renamed.
+    pub(in crate::world) fn renamed_message(&self, message: u32, permutation: usize) -> u32 {
+        let Some(rename) = self.extras.rename_message else { return message };
+        let renamed =
+            rename(self.messages.get(message), &|id| self.namer(permutation)(ReplicaId(id)).0);
+        self.number_message(renamed, Origin::Retold { message, permutation })
+    }
+
+    /// Returns the id of a bundle whose messages have their contents renamed. Their directions stay.
+    pub(in crate::world) fn renamed_bundle(&self, bundle: u32, permutation: usize) -> u32 {
+        if !self.renames_messages() || bundle == EMPTY {
+            return bundle;
+        }
+        self.known.retold.get_or_compute((bundle, permutation), || {
+            let renamed = |it: &u32| {
+                self.renamed_message((it & !BREAK) >> 1, permutation) << 1 | it & (BREAK | 1)
+            };
+            let mut messages = self.bundles.get(bundle).iter().map(renamed).collect();
+            self.arrange(&mut messages);
+            self.number_bundle(&messages)
+        })
     }
 
     fn parts(&self, state: &State) -> Parts<impl Fn(usize, usize) -> u32, NODES_MAX, LINKS_MAX> {
@@ -206,7 +244,8 @@ impl<P: Protocol> World<P> {
             return state.clone();
         }
         let (parts, by) = (self.parts(state), &self.symmetry.renamings[permutation]);
-        State { nodes: parts.nodes(by), links: parts.links(by), ..*state }
+        let links = parts.links(by).map(|it| self.renamed_bundle(it, permutation));
+        State { nodes: parts.nodes(by), links, ..*state }
     }
 
     /// Returns the representative of all states that differ from `state` only in names, and the
@@ -214,6 +253,15 @@ impl<P: Protocol> World<P> {
     pub fn representative(&self, state: &State) -> (State, usize) {
         if self.symmetry.is_trivial() {
             return (state.clone(), 0);
+        }
+        if self.renames_messages() {
+            let classes: Vec<_> =
+                self.numbers(&state.nodes).map(|it| self.member(it).0.class).collect();
+            let sortings = self
+                .permutations()
+                .every_sorting(&classes, self.permutations().first_sorting(&classes).0);
+            let all = sortings.map(|it| (self.renamed(state, it), it));
+            return all.min_by_key(|it| (it.0.nodes, it.0.links)).unwrap_or((state.clone(), 0));
         }
         let ((nodes, links), permutation) = self.symmetry.choose(&self.parts(state));
         (State { nodes, links, ..*state }, permutation)
@@ -237,44 +285,58 @@ impl<P: Protocol> World<P> {
         action: &Action,
         permutation: usize,
     ) -> Option<Action> {
-        let (id, NodeEvent::Request { id: name, request }) = self.node_event(state, action)? else {
-            return None;
-        };
-        let names = self.permutations().get(permutation);
-        let new_name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
-        let wanted = (name, self.protocol.rename_request(&request, &new_name));
-        let id = new_name(id).0;
-        let node = self.node(renamed.nodes[usize::from(id)]);
-        let requests = self.protocol.requests(self.ghosts.get(renamed.ghost), node);
+        let id = action.subject().filter(|_| matches!(action, Action::Ask(..)))?;
+        let node = renamed.nodes[usize::from(self.namer(permutation)(ReplicaId(id)).0)];
+        self.renamed_request(self.cause(state, id, action)?, (node, renamed.ghost), permutation)
+    }
+
+    /// Returns the action with which the renamed `node` takes the request of `cause`, given its history.
+    pub(in crate::world) fn renamed_request(
+        &self,
+        cause: Cause,
+        (node, ghost): (u32, u32),
+        permutation: usize,
+    ) -> Option<Action> {
+        let NodeEvent::Request { id, request } = self.node_event_of(cause)? else { return None };
+        let wanted = (id, self.protocol.rename_request(&request, &self.namer(permutation)));
+        let node = self.node(node);
+        let requests = self.protocol.requests(self.ghosts.get(ghost), node);
         let nth = requests.iter().position(|request| *request == wanted)?;
-        Some(Action::Ask(id, u8::try_from(nth).ok()?))
+        Some(Action::Ask(node.id.0, u8::try_from(nth).ok()?))
     }
 
     /// Returns the action after renaming by `permutation`.
     pub(crate) fn renamed_action(&self, action: &Action, permutation: usize) -> Action {
-        action.renamed(|id| self.permutations().get(permutation)[usize::from(id)])
-    }
-}
-
-impl Action {
-    /// Returns this action with `name` applied to every node id.
-    fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
-        match *self {
-            Self::Deliver { from, to, message } => {
-                Self::Deliver { from: name(from), to: name(to), message }
+        let name = |id: u8| self.permutations().get(permutation)[usize::from(id)];
+        match *action {
+            Action::Deliver { from, to, message } => {
+                let message = self.renamed_message(message, permutation);
+                Action::Deliver { from: name(from), to: name(to), message }
             }
-            Self::Hear { from, to } => Self::Hear { from: name(from), to: name(to) },
-            Self::Persist(id) => Self::Persist(name(id)),
-            Self::Crash(id) => Self::Crash(name(id)),
-            Self::Fire(id, nth) => Self::Fire(name(id), nth),
-            Self::Ask(id, nth) => Self::Ask(name(id), nth),
-            Self::Chore(id, nth) => Self::Chore(name(id), nth),
-            Self::LoseAll => Self::LoseAll,
-            Self::Pass(way) => Self::Pass(renamed_mask(way, name)),
-            Self::Pause(id) => Self::Pause(name(id)),
-            Self::Stop(id) => Self::Stop(name(id)),
-            Self::RunAhead(id) => Self::RunAhead(name(id)),
-            Self::Cut(id, from) => Self::Cut(name(id), renamed_mask(from, name)),
+            Action::Hear { from, to } => Action::Hear { from: name(from), to: name(to) },
+            Action::Lose { from, to } => Action::Lose { from: name(from), to: name(to) },
+            Action::Persist(id) => Action::Persist(name(id)),
+            Action::Crash(id) => Action::Crash(name(id)),
+            Action::Fire(id, nth) => Action::Fire(name(id), nth),
+            Action::Ask(id, nth) => Action::Ask(name(id), nth),
+            Action::Chore(id, nth) => Action::Chore(name(id), nth),
+            Action::LoseAll => Action::LoseAll,
+            Action::Pass(way) => Action::Pass(renamed_mask(way, name)),
+            Action::Drift(rates) => {
+                let base = self.protocol.clocks().lead().0 + 1;
+                let moved = |id| self.digit(rates, id) * base.pow(name(id).into());
+                Action::Drift(
+                    u32::try_from((0..self.protocol.nodes()).map(moved).sum::<u64>())
+                        .expect("it has as many digits"),
+                )
+            }
+            Action::Pause(id) => Action::Pause(name(id)),
+            Action::Stop(id) => Action::Stop(name(id)),
+            Action::RunAhead(id, is_all) => Action::RunAhead(name(id), is_all),
+            Action::Cut(id, from) => Action::Cut(name(id), renamed_mask(from, name)),
+            Action::Detect { id, peer, is_wrong } => {
+                Action::Detect { id: name(id), peer: name(peer), is_wrong }
+            }
         }
     }
 }

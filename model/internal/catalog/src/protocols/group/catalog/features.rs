@@ -126,7 +126,7 @@ fn spec(
     protocol.time.in_turn = chosen.get("in-turn", u8::from(protocol.time.in_turn), 0..=1) == 1;
     // Nobody knows in advance which situations a combination allows. The report says which occur in no model.
     let marks = protocol.marks();
-    WorldSpec::new(on.name(), question, protocol, bounds)
+    crate::protocols::entry::trusting(WorldSpec::new(on.name(), question, protocol, bounds))
         .unreachable(&ACTION_KINDS)
         .unreachable(marks)
         .audit_walks(AUDIT_WALKS)
