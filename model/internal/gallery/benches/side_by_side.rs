@@ -20,14 +20,14 @@ const RUNS: usize = 3;
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Some((model, checker)) = std::env::var(RUN).unwrap_or_default().split_once(' ') {
         match model {
-            "2pc" => measure(TwoPhase(8), checker),
+            "2pc" => measure(TwoPhase(7), checker),
             "paxos" => measure(Paxos { ballots: 3, vote_is_promise: true }, checker),
             _ => measure(Chord { nodes: 5, failures: 0 }, checker),
         }
         return Ok(());
     }
     for model in ["2pc", "paxos", "chord"] {
-        for checker in ["stateright", "engine"].repeat(RUNS) {
+        for checker in ["stateright", "engine", "trusting"].repeat(RUNS) {
             print!("{model:<6} {checker:<11}");
             let output = Command::new(std::env::current_exe()?)
                 .env(RUN, format!("{model} {checker}"))
@@ -46,10 +46,12 @@ where
         + 'static,
 {
     let started = Instant::now();
-    let states = if checker == "engine" {
-        Spec::new("", "", model).build().check(None, 1, &mut |_, _| true).states
-    } else {
+    let states = if checker == "stateright" {
         model.checker().threads(1).spawn_bfs().join().unique_state_count()
+    } else {
+        let spec = Spec::new("", "", model);
+        let spec = if checker == "trusting" { spec.trust_hash() } else { spec };
+        spec.build().check(None, 1, &mut |_, _| true).states
     };
     let rate = states as u128 * 1_000_000 / started.elapsed().as_micros().max(1);
     let about = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
