@@ -186,7 +186,8 @@ impl<P: Bounded> WorldSpec<P> {
             (!trusted.is_empty()).then(|| format!("assumes that {}", trusted.join(", and that "))),
         );
         report.notes.extend(audit.waits.get().map(|it| {
-            format!("`rebase`: checked in every state, after each wait of up to {it} ticks and each longer power of two")
+            format!("`rebase`: every step was checked after each wait of up to {it} ticks and some longer ones, with past \
+                 times up to 3 ticks apart and at some longer distances; properties see every past time as 0")
         }));
         if audit.has_full_link.load(Ordering::Relaxed) {
             report.notes.push(

@@ -30,8 +30,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// How many ticks and writes into the past the twin that is not rebased can see. Its states would otherwise be endless.
 const HORIZON: u64 = 3;
-/// The length of a tick in a second round, which shows what a machine makes of two times that lie far apart.
-const AGE: u64 = 1 << 24;
+/// The length of a tick in each further round, which shows what a machine makes of two times that lie far apart.
+const AGES: [u64; 8] = [4, 8, 16, 64, 256, 1 << 10, 1 << 16, 1 << 24];
 /// The number of steps after a wait that a small world can afford. It determines up to which length every wait is tried.
 const WAITS_AFFORDED: usize = 30_000;
 
@@ -309,7 +309,7 @@ impl<P: Protocol> World<P> {
             .get_or_init(|| (WAITS_AFFORDED / (steps.len() + 1)).clamp(32, 256) as u64);
         let waits: Vec<_> = (1..=most).chain((most.ilog2() + 1..=30).map(|it| 1 << it)).collect();
         self.follow_twins(&all, 1, &waits)?;
-        self.follow_twins(&all, AGE, &[])
+        AGES.iter().try_for_each(|&tick| self.follow_twins(&all, tick, &[]))
     }
 
     /// Explores the pairs of a node's state and its twin that is not rebased, with ticks of the length `tick`. The first

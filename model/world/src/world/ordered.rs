@@ -2,15 +2,24 @@
 //!
 //! A bundle is then a queue for each direction, and a delivery takes its first message. A crash or a stop breaks the
 //! connections of a node, so that some of the messages on each arrive and the rest are lost. The last message of a
-//! broken connection has the bit [`BREAK`].
+//! broken connection has the bit [`BREAK`]. A new connection may overtake a broken one.
 
-use super::network::{EMPTY, link, pairs, unbundled};
+use super::network::{EMPTY, link, pairs};
 use super::step::Outcome;
 use super::{Action, State, World};
 use crate::world::protocol::Protocol;
 
 /// The bit of a bundle's entry that marks the last message of a broken connection.
 pub(super) const BREAK: u32 = 1 << 31;
+
+/// The bit of a delivery's `message` from which on it numbers the connection, oldest first. [`Action::code`] leaves that
+/// out, because the receiver cannot tell.
+pub(super) const CONNECTION_FROM: u32 = 22;
+const _: () = assert!(1 << CONNECTION_FROM == super::action::DETAILS_MAX);
+
+fn connections(queue: &[u32]) -> impl Iterator<Item = &[u32]> {
+    queue.split_inclusive(|it| it & BREAK != 0)
+}
 
 impl<P: Protocol> World<P> {
     pub(crate) fn is_ordered(&self) -> bool {
@@ -43,14 +52,16 @@ impl<P: Protocol> World<P> {
         state.links[link(from, to)] = self.number_bundle(&bundle);
     }
 
-    /// Appends the delivery of each queue's first message, and the loss of what is left of a broken connection.
+    /// Appends the delivery of each connection's first message, and the loss of what is left of a broken connection.
     pub(super) fn ordered_actions(&self, state: &State, actions: &mut Vec<Action>) {
         for (from, to) in
             pairs(self.protocol.nodes()).flat_map(|(low, high)| [(low, high), (high, low)])
         {
             let queue = self.queue(state, from, to);
-            let first = queue.first().map(|&it| unbundled(it, (from.min(to), from.max(to))).2);
-            actions.extend(first.map(|message| Action::Deliver { from, to, message }));
+            for (nth, connection) in (0..).zip(connections(queue)) {
+                let message = (connection[0] & !BREAK) >> 1 | nth << CONNECTION_FROM;
+                actions.push(Action::Deliver { from, to, message });
+            }
             actions.extend(
                 queue.iter().any(|it| it & BREAK != 0).then_some(Action::Lose { from, to }),
             );
@@ -59,7 +70,7 @@ impl<P: Protocol> World<P> {
 
     /// Returns the messages that [`Action::Lose`] takes from a queue.
     pub(crate) fn doomed(&self, state: &State, from: u8, to: u8) -> Vec<&super::Message<P>> {
-        let mut connections = self.queue(state, from, to).split_inclusive(|it| it & BREAK != 0);
+        let mut connections = connections(self.queue(state, from, to));
         let message = |it: &u32| self.messages.get((it & !BREAK) >> 1);
         connections.next().unwrap_or_default().iter().map(message).collect()
     }
@@ -100,8 +111,11 @@ impl<P: Protocol> World<P> {
                 );
             }
         }
-        if let Action::Deliver { from, .. } = *action {
-            self.edit(state, from, id, |queue| _ = queue.remove(0));
+        if let Action::Deliver { from, message, .. } = *action {
+            let older = connections(self.queue(state, from, id))
+                .take((message >> CONNECTION_FROM) as usize);
+            let at = older.map(<[u32]>::len).sum();
+            self.edit(state, from, id, |queue| _ = queue.remove(at));
         }
         Some(outcome)
     }

@@ -136,6 +136,48 @@ fn an_ordered_link_loses_only_the_end_of_a_broken_connection() {
 }
 
 #[test]
+fn a_new_connection_may_overtake_a_broken_one() {
+    let twice = |crashes| {
+        let spec = Cluster::<Announcer>::new(2, ())
+            .ordered_links(4)
+            .crashes(crashes)
+            .ghost(Heard::default());
+        verdict(&spec.spec("pair", "").always("IN-ORDER", |_, it| it.ghost.0 != [2, 1]), None)
+    };
+    assert_eq!(twice(0), "holds");
+    assert!(twice(1).starts_with("IN-ORDER in"));
+}
+
+/// Node 0 sends one message in each of its lives: the number of that life.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Announcer;
+
+impl Process for Announcer {
+    type Config = ();
+    type Message = u8;
+    type Action = ();
+    type Durable = u8;
+
+    fn start(lives: u8, node: &mut Context<Self>) -> Self {
+        if node.id() == 0 {
+            node.save(lives + 1);
+            node.send(1, lives + 1);
+        }
+        Self
+    }
+
+    fn actions(&self, _: &Context<Self>) -> Vec<()> {
+        Vec::new()
+    }
+
+    fn act(&mut self, (): (), _: &mut Context<Self>) {}
+
+    fn receive(&mut self, _: u8, life: u8, node: &mut Context<Self>) {
+        node.record(life);
+    }
+}
+
+#[test]
 fn a_timeout_ends_once_messages_are_timely_if_it_is_long_enough() {
     for cluster in [pair, |it| pair(it).ordered_links(2)] {
         let calms = |timeout| {

@@ -424,8 +424,8 @@ fn compare(count: usize) -> [usize; 3] {
 
 #[test]
 fn no_verdict_differs_from_that_of_a_plain_search() {
-    let tally = compare(20);
-    assert!(tally.iter().all(|it| *it >= 3), "{tally:?}");
+    let tally = compare(40);
+    assert!(tally.iter().all(|it| *it >= 10), "{tally:?}");
 }
 
 /// The nightly checks set `GENERATED_PROTOCOLS` to 10,000.

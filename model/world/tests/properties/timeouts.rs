@@ -13,6 +13,8 @@ enum Rule {
     Since,
     /// Like `AtLeast`, but the timeout halts the node.
     Halts,
+    /// The alarm rings if two past times lie between 4 and 1,000 ticks apart.
+    Apart,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,7 +43,7 @@ impl Process for Alarm {
 
     fn actions(&self, node: &Context<Self>) -> Vec<()> {
         let is_late = match *node.config() {
-            (Rule::AtLeast | Rule::Halts, _) => node.now() >= self.deadline,
+            (Rule::AtLeast | Rule::Halts | Rule::Apart, _) => node.now() >= self.deadline,
             (Rule::Greater, _) => node.now() > self.deadline,
             (Rule::Since, timeout) => node.now() - self.started >= timeout,
         };
@@ -50,6 +52,10 @@ impl Process for Alarm {
 
     fn act(&mut self, (): (), node: &mut Context<Self>) {
         self.has_rung = true;
+        if node.config().0 == Rule::Apart {
+            self.has_rung = (4..=1_000).contains(&(self.deadline - self.started));
+            self.deadline = node.now();
+        }
         if node.config().0 == Rule::Halts {
             self.has_halted = true;
             node.halt("it rings");
@@ -83,6 +89,12 @@ fn a_timeout_that_rebasing_hides_is_undecided() {
             assert!(why.starts_with("undecided") && why.contains("`now() >= deadline`"), "{why}");
         }
     }
+}
+
+#[test]
+fn a_rule_that_compares_past_times_is_undecided_without_random_runs() {
+    let spec = alarm(Rule::Apart, 0).always("QUIET", |_, it| !it.process(0).has_rung);
+    assert!(verdict(&spec.audit_walks(0), None).starts_with("undecided: `rebase`"));
 }
 
 #[test]

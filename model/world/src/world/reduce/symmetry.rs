@@ -13,13 +13,14 @@
 use crate::world::journal::Origin;
 use crate::world::network::{ENDS, link};
 use crate::world::node::NodeEvent;
-use crate::world::ordered::BREAK;
+use crate::world::ordered::{BREAK, CONNECTION_FROM};
 use crate::world::protocol::Protocol;
 use crate::world::reduce::permutation::Permutations;
 use crate::world::step::Cause;
 use crate::world::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_engine::search::panics::WRONG_SETUP;
 use std::collections::BTreeSet;
 
 /// The position of a node state in its symmetry *class*, the set of node states that differ from it
@@ -176,7 +177,8 @@ impl<P: Protocol> World<P> {
         for (&image, permutation) in images.iter().zip(0..) {
             self.known.places.get_or_fill(image as usize, || Place { class, permutation });
         }
-        *self.known.places.get(node as usize).expect("it is its own image")
+        let place = self.known.places.get(node as usize);
+        *place.unwrap_or_else(|| panic!("{WRONG_SETUP}renaming a node loses a part of its state; `renamed` must change only ids"))
     }
 
     /// Returns the id of a node state after renaming by `permutation`.
@@ -310,7 +312,8 @@ impl<P: Protocol> World<P> {
         let name = |id: u8| self.permutations().get(permutation)[usize::from(id)];
         match *action {
             Action::Deliver { from, to, message } => {
-                let message = self.renamed_message(message, permutation);
+                let connection = message >> CONNECTION_FROM << CONNECTION_FROM;
+                let message = self.renamed_message(message ^ connection, permutation) | connection;
                 Action::Deliver { from: name(from), to: name(to), message }
             }
             Action::Hear { from, to } => Action::Hear { from: name(from), to: name(to) },
