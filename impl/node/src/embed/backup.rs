@@ -66,5 +66,5 @@ fn write_file(path: &Path, header: &Header, records: Records) -> io::Result<()> 
     }
     written?;
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
-    ringleader_storage::disk::sync_all(&File::open(directory.unwrap_or(Path::new(".")))?)
+    ringleader_storage::disk::sync_directory(directory.unwrap_or(Path::new(".")))
 }

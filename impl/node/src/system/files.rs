@@ -123,7 +123,7 @@ impl Files for Real {
     }
 
     fn sync_directory(&self, path: &Path) -> io::Result<()> {
-        ringleader_storage::disk::sync_all(&File::open(path)?)
+        ringleader_storage::disk::sync_directory(path)
     }
 
     fn open_disk(&self, path: &Path) -> io::Result<Arc<dyn Disk>> {

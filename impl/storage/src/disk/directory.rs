@@ -92,20 +92,17 @@ impl DirectoryDisk {
     /// # Errors
     /// `ResourceBusy` when another process holds the lock, or any other error of the file system.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
-        let path = path.as_ref().to_path_buf();
+        // The process may change its working directory while the disk is open.
+        let path = std::path::absolute(path)?;
+        let missing = path.ancestors().take_while(|it| !it.exists()).count();
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&path)?;
         let directory = File::open(&path)?;
         make_private(&directory, DIRECTORY_MODE)?;
-        if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            // Sync the parent, because the directory's own entry must survive a crash just like its
-            // contents.
-            platform::sync_all(&File::open(parent)?)?;
-        }
+        // The names that lead to the directory must survive a crash just like its contents.
+        path.ancestors().skip(1).take(missing.max(1)).try_for_each(platform::sync_directory)?;
         let lock = open_private(&path.join(LOCK_NAME), OpenOptions::new().create(true))?;
         match lock.try_lock() {
             Ok(()) => {
-                // The process may change its working directory while the disk is open.
-                let path = std::path::absolute(path)?;
                 let lock = Arc::new(Lock { file: lock, path: path.join(LOCK_NAME) });
                 Ok(Self { path, directory, lock })
             }

@@ -26,7 +26,7 @@ use crate::encryption::Key;
 pub use directory::DirectoryDisk;
 pub use faulty::{DiskFaults, DiskSetting, DiskToll, FaultyDisk};
 pub use keyed::with_key;
-pub use platform::sync_all;
+pub use platform::{sync_all, sync_directory};
 pub(crate) use simulated::SECTOR_LENGTH;
 pub use simulated::{Fault, Image, Loss, SimulatedDisk};
 pub(crate) use volume::is_out_of_space;

@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 
 /// Makes a file's content and length durable.
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
@@ -26,6 +27,18 @@ pub fn sync_all(file: &File) -> io::Result<()> {
     return or_plain_sync(rustix::io::retry_on_intr(|| rustix::fs::fcntl_fullfsync(file)), file);
     #[cfg(not(target_vendor = "apple"))]
     file.sync_all()
+}
+
+/// Makes the names in a directory durable, unless this process may not list that directory. No
+/// call can sync it then. That is usual for a folder that holds the directories of several users.
+///
+/// # Errors
+/// Any other error of the operating system.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        directory => sync_all(&directory?),
+    }
 }
 
 /// Falls back to `fsync` if the file system does not support a full sync. Any other failure is

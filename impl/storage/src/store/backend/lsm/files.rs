@@ -6,7 +6,8 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
 use lsm_tree::file::TABLES_FOLDER;
-use lsm_tree::{Table, TableId};
+use lsm_tree::table::Block;
+use lsm_tree::{CompressionType, Table, TableId};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::store::error::{Result, StoreError};
@@ -23,7 +24,7 @@ fn damaged(name: &str, found: &str) -> StoreError {
     StoreError::damaged(format!("its file `{}/{name}` {found}", super::DIRECTORY))
 }
 
-pub(super) fn mismatch(name: &str) -> StoreError {
+fn mismatch(name: &str) -> StoreError {
     damaged(name, "fails its checksum")
 }
 
@@ -42,7 +43,34 @@ pub(super) fn unreadable(name: &str, error: &io::Error) -> StoreError {
 /// Describes a failure to read a table.
 pub(super) fn in_table(table: &Table, error: lsm_tree::Error) -> StoreError {
     let name = table_name(table.id());
-    if let lsm_tree::Error::Io(error) = error { unreadable(&name, &error) } else { mismatch(&name) }
+    let lsm_tree::Error::Io(error) = error else { return mismatch(&name) };
+    // The crate takes a read that the kernel has cut short for the end of the file.
+    if error.kind() == ErrorKind::UnexpectedEof && verify_blocks(&table.path, &name).is_ok() {
+        return StoreError::disk(format!("{}/{name}: {error}", super::DIRECTORY));
+    }
+    unreadable(&name, &error)
+}
+
+/// Verifies a table by the checksums within it, which cover each block and the list of sections.
+///
+/// This decides when the file's own checksum differs. The crate hashes its buffer again after a
+/// `write` that the kernel has cut short, and so records a wrong checksum for an intact file.
+pub(super) fn verify_blocks(path: &Path, name: &str) -> Result<()> {
+    let bytes = super::scrub::read_whole(path).map_err(|error| unreadable(name, &error))?;
+    let is_intact = |section: &sfa::TocEntry| {
+        let [start, length] = [section.pos(), section.len()].map(usize::try_from);
+        let mut rest = bytes.get(start.ok()?..)?.get(..length.ok()?)?;
+        if section.name() == b"table_version" {
+            return (rest == [3]).then_some(());
+        }
+        while !rest.is_empty() {
+            Block::from_reader(&mut rest, CompressionType::None).ok()?;
+        }
+        Some(())
+    };
+    let archive = sfa::Reader::from_reader(&mut io::Cursor::new(&bytes)).ok();
+    let verified = archive.and_then(|it| it.toc().iter().try_for_each(is_intact));
+    verified.ok_or_else(|| mismatch(name))
 }
 
 /// Returns the id and the checksum of the version that the file `current` points to.
@@ -98,7 +126,7 @@ pub(super) fn verify_table(path: &Path, id: TableId, checksum: u128) -> Result<(
         }
     };
     hash().map_err(|error| unreadable(&name, &error))?;
-    if hasher.digest128() == checksum { Ok(()) } else { Err(mismatch(&name)) }
+    if hasher.digest128() == checksum { Ok(()) } else { verify_blocks(&path.join(&name), &name) }
 }
 
 /// Verifies every file of a tree that is not open.
@@ -145,4 +173,32 @@ pub(super) fn tidy(path: &Path) -> io::Result<()> {
 pub(super) fn table_id(entry: &fs::DirEntry) -> Option<TableId> {
     let name = entry.file_name().into_string().ok()?;
     name.parse().ok().filter(|id: &TableId| id.to_string() == name && !entry.path().is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::{Change, Engine};
+    use crate::store::{Store, StoreOptions};
+
+    #[test]
+    fn a_wrong_checksum_of_a_file_condemns_it_only_if_its_content_has_changed() {
+        let parent = tempfile::tempdir().unwrap();
+        let store = Store::open_lsm(parent.path(), StoreOptions::default()).unwrap();
+        store.view(0).apply(1, &[Change::Put { key: vec![1], value: vec![2; 100] }]).unwrap();
+        store.flush().unwrap();
+        drop(store);
+        let root = parent.path().join(super::super::DIRECTORY);
+        let (id, checksum) = listed_tables(&root.join(verify_version(&root).unwrap())).unwrap()[0];
+        verify_table(&root, id, checksum ^ 1).unwrap();
+        let (path, cut) = (root.join(table_name(id)), size_of::<u64>());
+        let bytes = fs::read(&path).unwrap();
+        // The file ends with a length that nothing reads.
+        for at in (0..bytes.len() - cut).step_by(7) {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            fs::write(&path, flipped).unwrap();
+            assert!(verify_table(&root, id, checksum).is_err(), "byte {at} of {}", bytes.len());
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use lsm_tree::{Table, TableId};
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::files::{mismatch, table_name, unreadable};
+use super::files::{table_name, unreadable, verify_blocks};
 use super::version::Version;
 use crate::store::backend::Scrubbed;
 use crate::store::error::Result;
@@ -44,15 +44,30 @@ fn read_at(path: &Path, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
     File::open(path)?.read_at(buffer, offset)
 }
 
+/// Returns `length` bytes of `memory` that are aligned for direct reads.
+fn aligned(memory: &mut [u8], length: usize) -> &mut [u8] {
+    let start = memory.as_ptr().addr().wrapping_neg() % BLOCK_LENGTH;
+    &mut memory[start..start + length.next_multiple_of(BLOCK_LENGTH)]
+}
+
+/// Reads a whole file as [`read_at`] does.
+pub(super) fn read_whole(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut memory, mut bytes) = (vec![0; READ_LENGTH + BLOCK_LENGTH], Vec::new());
+    let buffer = aligned(&mut memory, READ_LENGTH);
+    while let count @ 1.. = read_at(path, bytes.len() as u64, buffer)? {
+        bytes.extend_from_slice(&buffer[..count]);
+    }
+    Ok(bytes)
+}
+
 impl Scrub {
     /// Reads about `bytes_max` bytes.
     pub(super) fn step(&mut self, version: &Version, bytes_max: u64) -> Result<Scrubbed> {
         let newest = || version.tables().map(Table::id).max().unwrap_or(0);
         let last = *self.last.get_or_insert_with(newest);
         let mut memory = vec![0; READ_LENGTH + BLOCK_LENGTH];
-        let start = memory.as_ptr().addr().wrapping_neg() % BLOCK_LENGTH;
         let wanted = usize::try_from(bytes_max).unwrap_or(READ_LENGTH).clamp(1, READ_LENGTH);
-        let buffer = &mut memory[start..start + wanted.next_multiple_of(BLOCK_LENGTH)];
+        let buffer = aligned(&mut memory, wanted);
         let left = version.tables().filter(|table| (self.table..=last).contains(&table.id()));
         let (mut left, mut bytes): (Vec<_>, _) = (left.collect(), 0);
         left.sort_unstable_by_key(|table| table.id());
@@ -75,7 +90,7 @@ impl Scrub {
                 bytes += count as u64;
             }
             if self.hasher.digest128() != table.checksum().into_u128() {
-                return Err(mismatch(&name));
+                verify_blocks(&table.path, &name)?;
             }
         }
         *self = Self::default();
