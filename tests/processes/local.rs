@@ -217,7 +217,15 @@ fn a_restart_after_a_kill_serves_no_older_data() {
 fn idle_connections_make_room_for_a_new_one() {
     let directory = tempfile::tempdir().unwrap();
     let local = with_few_descriptors(directory.path());
-    let idle: Vec<_> = (0..300).map(|_| TcpStream::connect(&local.address).unwrap()).collect();
+    let mut idle: Vec<_> = (0..60).map(|_| TcpStream::connect(&local.address).unwrap()).collect();
+    // A client of a burst is not dropped before it has had the time to send its request.
+    std::thread::sleep(std::time::Duration::from_millis(100));
+    for stream in &mut idle {
+        stream.write_all(b"GET / HTTP/1.1\r\nhost: test\r\n\r\n").unwrap();
+    }
+    for stream in &idle {
+        assert!(BufReader::new(stream).lines().next().unwrap().unwrap().contains("400"));
+    }
     assert!(!local.has_table(ANN));
     drop(idle);
     local.stop();

@@ -49,10 +49,14 @@ impl<'a> Json<'a> {
             .deserialize(&mut parser)
             .and_then(|tree| parser.end().map(|()| tree))
             .map_err(|error| {
-                let refusal = ApiError::serialization(format!("the body is not JSON: {error}"));
-                // Explain the error if one of our own limits was hit. A syntax error gets no
-                // message, as on AWS.
-                if error.is_data() { refusal } else { refusal.bare() }
+                // The tree takes any JSON, so the limit on values causes the only error of data.
+                if error.is_data() {
+                    return ApiError::validation(format!(
+                        "The request has more than {NODES_MAX} JSON values; send fewer items in it"
+                    ));
+                }
+                // A syntax error gets no message, as on AWS.
+                ApiError::serialization(format!("the body is not JSON: {error}")).bare()
             })
     }
 

@@ -543,7 +543,8 @@ fn wrong_json_types_come_before_wrong_values() {
         );
     }
     let many = format!("[{}1]", "1,".repeat(1_000_000));
-    for body in [&many, "", "{", "{} x", "[1", "\u{0}", r#"{"TableName":"#, &"[".repeat(100_000)] {
+    assert!(error("PutItem", &many).starts_with("ValidationException: The request has more than"));
+    for body in ["", "{", "{} x", "[1", "\u{0}", r#"{"TableName":"#, &"[".repeat(100_000)] {
         assert!(error("PutItem", body).starts_with("SerializationException: the body is not JSON"));
     }
 }

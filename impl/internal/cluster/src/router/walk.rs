@@ -33,6 +33,9 @@ const STRONG_READS_MAX: usize = 64;
 /// How long a read-only walk waits for one partition's answer.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 
+/// How long a partition may be silent before the router asks whether it has moved.
+const MOVED_AFTER: Duration = Duration::from_millis(500);
+
 /// How long the router waits for a home group when it only wants to revalidate its cached map.
 const REVALIDATION_MAX: Duration = Duration::from_millis(500);
 
@@ -106,14 +109,17 @@ impl Router {
         let ask = |consistency| {
             paced_timeout(DESCRIBE_MAX, self.describe(group, source.clone(), consistency))
         };
-        let mut answer = ask(Consistency::of(is_strong)).await;
-        if is_strong && !matches!(answer, Ok(Ok(_))) {
-            answer = ask(Consistency::Eventual).await;
-        }
-        if answer.is_err() {
-            // Ask the control plane, because the replicas may have moved and searching for them may
-            // take longer than the timeout.
+        let mut first = Box::pin(ask(Consistency::of(is_strong)));
+        let early = paced_timeout(MOVED_AFTER, &mut first).await;
+        let may_have_moved = early.is_err();
+        if may_have_moved {
+            // The replicas may have moved, and searching for them may take longer than the timeout.
+            // Ask the control plane now, so that the second attempt knows where they are.
             self.look_up(&source.0);
+        }
+        let mut answer = if let Ok(answer) = early { answer } else { first.await };
+        if (is_strong || may_have_moved) && !matches!(answer, Ok(Ok(_))) {
+            answer = ask(Consistency::Eventual).await;
         }
         let silent = || ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
         let (table, index) = source;

@@ -28,9 +28,12 @@ impl Query {
         let is_last = |(name, test): (&String, &KeyTest)| match (test, self.forward) {
             (KeyTest::Equal(last), _)
             | (KeyTest::LessOrEqual(last) | KeyTest::Between { high: last, .. }, true)
-            | (KeyTest::GreaterOrEqual(last) | KeyTest::Between { low: last, .. }, false) => {
-                key.get(name) == Some(last)
-            }
+            | (
+                KeyTest::GreaterOrEqual(last)
+                | KeyTest::BeginsWith(last)
+                | KeyTest::Between { low: last, .. },
+                false,
+            ) => key.get(name) == Some(last),
             _ => false,
         };
         let tests = &self.condition.tests;

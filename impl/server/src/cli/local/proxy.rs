@@ -14,7 +14,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use ringleader_api::{ApiError, ErrorKind, header};
 use ringleader_auth::signature::claimed_key_and_region;
 use ringleader_system::exit::Failure;
-use std::cell::RefCell;
+use ringleader_system::limits::CROWDED_IDLE_MIN;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::error::Error;
 use std::future::poll_fn;
@@ -26,7 +27,7 @@ use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::spawn_local;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_mins(5);
@@ -48,8 +49,8 @@ struct Client {
     upstream: RefCell<Option<Upstream>>,
 }
 
-/// Accepts and serves up to `connections` connections at a time. When another client connects, the
-/// oldest connection is closed as soon as it is idle.
+/// Accepts and serves up to `connections` connections at a time. When another client connects, one that has
+/// had no request for a while is closed as soon as it is idle.
 pub(super) async fn serve(
     listeners: &[TcpListener],
     connections: usize,
@@ -78,7 +79,14 @@ pub(super) async fn serve(
         let crowded = Rc::clone(&crowded);
         let client =
             Rc::new(Client { databases: Rc::clone(databases), upstream: RefCell::default() });
-        let answer = service_fn(move |request| Rc::clone(&client).answer(request));
+        let used = Rc::new(Cell::new(Instant::now()));
+        let answer = service_fn({
+            let used = Rc::clone(&used);
+            move |request| {
+                used.set(Instant::now());
+                Rc::clone(&client).answer(request)
+            }
+        });
         spawn_local(async move {
             let _ = stream.set_nodelay(true);
             let mut http = http1::Builder::new();
@@ -88,13 +96,26 @@ pub(super) async fn serve(
             tokio::select! {
                 biased;
                 _ = connection.as_mut() => {}
-                () = crowded.notified() => {
+                () = must_give_way(&used, &crowded) => {
                     connection.as_mut().graceful_shutdown();
                     let _ = connection.await;
                 }
             }
             drop(slot);
         });
+    }
+}
+
+/// Waits until a connection that was last `used` a while ago is asked to close. One that is new may
+/// have its request on the way.
+async fn must_give_way(used: &Cell<Instant>, crowded: &Notify) {
+    loop {
+        sleep_until((used.get() + CROWDED_IDLE_MIN).into()).await;
+        crowded.notified().await;
+        if used.get().elapsed() >= CROWDED_IDLE_MIN {
+            return;
+        }
+        crowded.notify_one();
     }
 }
 
