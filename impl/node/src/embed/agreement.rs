@@ -248,7 +248,7 @@ impl<S: State> Service<S> {
         holders.values().find(|it| 2 * it.len() > voters).map_or(Ok(()), |majority| {
             Err(format!(
                 "at index {index} its state differs from that of the members {majority:?}, so `apply` is not \
-                 deterministic or differs between their versions; its data is kept, and a new member should replace it"
+                 deterministic or differs between their versions; a new member should replace it"
             ))
         })
     }

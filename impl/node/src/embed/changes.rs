@@ -162,8 +162,12 @@ impl<S: State> Service<S> {
         self.repeat(async || {
             let mut members = self.read_members().await?;
             if !is_recorded.get() {
-                if self.is_hosted() && address.is_some() && members.has_left(node) {
-                    self.edit(Edit::Forget(node), "").await?;
+                if self.is_hosted() && address.is_some() {
+                    if members.member(node).is_some_and(|it| it.1 == Standing::Leaving) {
+                        return passing(format!("host {id} is still being removed"));
+                    } else if members.has_left(node) {
+                        self.edit(Edit::Forget(node), "").await?;
+                    }
                 }
                 if let Some(address) = address
                     && self.has_wrong_address(&members, node, address).await

@@ -79,6 +79,8 @@ struct Batch {
     /// The batch's call in the session, or `None` once the batch will not be sent again.
     call: Option<Call>,
     stage: Stage,
+    /// The answers of a leader with another version, in case the own copy supplies none.
+    spare: Vec<Result<Vec<u8>, Error>>,
     attempts: u16,
     first_sent: Instant,
 }
@@ -104,6 +106,12 @@ impl Batch {
     fn doubt(&mut self) {
         self.call.iter_mut().for_each(Call::doubt);
         self.stage = Stage::Failed(Error::Unknown);
+    }
+
+    fn use_spare_answers(&mut self) {
+        for (command, answer) in self.commands.iter_mut().zip(self.spare.drain(..)) {
+            command.work.reply.send(answer);
+        }
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -213,6 +221,7 @@ impl<S: State> Pipeline<'_, S> {
 
     /// Ends a batch. Its commands that have no answer yet fail with `error`.
     fn end(&mut self, number: u64, error: &Error) {
+        self.open.get_mut(&number).into_iter().for_each(Batch::use_spare_answers);
         for mut command in self.close(number) {
             command.work.fail(error.clone());
         }
@@ -282,13 +291,14 @@ impl<S: State> Pipeline<'_, S> {
         let batch = self.open.get_mut(&number).expect("the batch is open");
         match response {
             // The answers of another version may not suit this one, so take them from the own copy.
-            Some(Response::Answers(entry, _))
+            Some(Response::Answers(entry, items))
                 if self.service.dialect.is_some()
                     && self.leadership.is_some_and(|it| !self.service.speaks_like(it.1))
                     && self.service.with_replica(|it| it.status().applied.0 < entry)
                         == Some(true)
                     && self.service.has_own_copy() =>
             {
+                batch.spare = items.map(|it| result_of(Response::from_bytes(it))).collect();
                 self.await_own_copy(number, entry, Error::AnswerLost);
             }
             Some(Response::Answers(entry, items)) => {
@@ -508,7 +518,10 @@ impl<S: State> Pipeline<'_, S> {
         let call = self.caller.begin();
         let number = call.number();
         let (call, stage, first_sent) = (Some(call), Stage::Sent(None), self.now);
-        self.open.insert(number, Batch { commands, call, stage, attempts: 0, first_sent });
+        self.open.insert(
+            number,
+            Batch { commands, call, stage, spare: Vec::new(), attempts: 0, first_sent },
+        );
         Some(number)
     }
 
@@ -537,6 +550,9 @@ impl<S: State> Pipeline<'_, S> {
         let applied = self.service.with_replica(|it| it.status().applied.0);
         let (mut ended, mut is_first) = (Vec::new(), true);
         for (&number, batch) in &mut self.open {
+            if batch.commands[0].overdue_by(deadline, now).is_some() {
+                batch.use_spare_answers();
+            }
             // A command that has been sent gets the duration of one attempt in addition to its
             // timeout.
             let error = match &batch.stage {

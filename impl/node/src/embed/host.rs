@@ -32,7 +32,7 @@ const NAME_BYTES_MAX: usize = 256;
 /// idle. [`Config::kind`] says which types of machine the groups may have.
 ///
 /// Any host can call any group. Clones refer to the same host, which stops when the last handle of
-/// it or of its groups is dropped. A failure of any group stops the whole host.
+/// it or of its groups is dropped. A halt of any group stops the whole host.
 #[derive(Clone)]
 pub struct Host {
     table: Member<GroupTable>,

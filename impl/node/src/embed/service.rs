@@ -169,7 +169,8 @@ impl<S: State> Service<S> {
         })
     }
 
-    /// Returns whether this member receives every command, as a voter or a learner.
+    /// Returns whether this member receives every command, as a voter or a learner, and its state is
+    /// not known to be wrong.
     pub(super) fn has_own_copy(&self) -> bool {
         let has_one = |replica: &Replica<S>| {
             let is_listed = || {
@@ -180,7 +181,7 @@ impl<S: State> Service<S> {
             };
             self.node.0.local.is_member(self.group, replica) || is_listed().is_some()
         };
-        self.with_replica(has_one) == Some(true)
+        self.with_replica(has_one) == Some(true) && !self.bridge.is_wrong()
     }
 
     /// Takes a snapshot of everything that has been applied, and returns its index.

@@ -84,11 +84,27 @@ impl<S: State> Service<S> {
     /// Runs all periodic tasks until this member must stop, and returns the reason.
     pub(super) async fn keep_all_up(&self) -> Failure {
         tokio::select! {
-            failure = self.keep_up() => failure,
+            failure = self.keep_up_or_leave() => failure,
             never = self.tidy_table() => match never {},
             never = self.keep_agreement() => match never {},
             never = self.keep_time() => match never {},
             never = self.keep_best_leader() => match never {},
+        }
+    }
+
+    /// Runs the upkeep. If the state of a hosted group diverges, removes this host from that group,
+    /// so that the host's other groups go on. Only if that fails must the host stop.
+    async fn keep_up_or_leave(&self) -> Failure {
+        loop {
+            let why = match self.keep_up().await {
+                Failure::Diverged(why) if self.is_hosted() => why,
+                failure @ (Failure::Diverged(_) | Failure::Other(_)) => return failure,
+            };
+            tracing::error!(why, "this host leaves the group, because its copy is wrong");
+            self.bridge.mark_wrong();
+            if self.remove(self.node.id().0).await.is_err() {
+                return Failure::Diverged(why);
+            }
         }
     }
 
@@ -175,7 +191,9 @@ impl<S: State> Service<S> {
             if let Err(error) = self.follow_identity() {
                 return Failure::Other(error);
             }
-            if let Err(why) = self.check_digests() {
+            if !self.bridge.is_wrong()
+                && let Err(why) = self.check_digests()
+            {
                 return Failure::Diverged(why);
             }
             if let (count, Some(error)) = self.bridge.snapshot_failures()

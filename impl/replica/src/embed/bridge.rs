@@ -27,6 +27,8 @@ pub struct Bridge {
     answers: RefCell<Vec<Answers>>,
     /// The latest digests, as pairs of log index and digest.
     digests: RefCell<VecDeque<(u64, u64)>>,
+    /// Whether the state is known to differ from that of a majority.
+    is_wrong: Cell<bool>,
     /// The time that the last digest took.
     digest_cost: Cell<Duration>,
     pub(super) feed: Arc<Feed>,
@@ -44,7 +46,24 @@ impl Bridge {
     }
 
     pub(super) fn is_own(&self, caller: u64) -> bool {
-        self.caller.as_ref().is_some_and(|(own, _)| *own == caller)
+        !self.is_wrong() && self.caller.as_ref().is_some_and(|(own, _)| *own == caller)
+    }
+
+    /// Notes that the state differs from that of a majority, until a snapshot replaces it.
+    pub fn mark_wrong(&self) {
+        self.is_wrong.set(true);
+    }
+
+    /// Returns whether the state is [marked as wrong](Bridge::mark_wrong).
+    pub fn is_wrong(&self) -> bool {
+        self.is_wrong.get()
+    }
+
+    pub(super) fn note_restore(&self, index: u64) {
+        if self.is_wrong.take() {
+            self.digests.take();
+        }
+        self.feed.skip_to(index);
     }
 
     pub(super) fn deliver(&self, answers: Answers) {

@@ -138,8 +138,19 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn machine(&self) -> &dyn Machine {
-        &*self.reference.machine.0.machine
+    /// Runs `judge` on the reference, and on each other copy of the new release. A digest may miss
+    /// what a property sees, such as a field that snapshots skip.
+    pub(super) fn judge(
+        &self,
+        log: &Log,
+        mut judge: impl FnMut(&dyn Machine) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        judge(&*self.reference.machine.0.machine)?;
+        self.others.iter().filter(|it| !it.0.is_old).try_for_each(|(origin, copy)| {
+            judge(&*copy.machine.0.machine).map_err(|Violation { check, .. }| {
+                Violation::new(&check, origin.blame(log, "breaks this property").detail)
+            })
+        })
     }
 }
 

@@ -266,9 +266,11 @@ impl Search<'_> {
     fn expand(&mut self, visit: &mut Visit, state: &State, path: &Path) -> Result<(), Found> {
         let description = self.description;
         let is_last = visit.timer.is_none() && state.clients.iter().all(|&it| it == ENDED);
-        let (machine, world) = (visit.copies.machine(), self.points.world(state.world));
-        let scene = Scene { machine, world, now: state.now, events: &visit.events };
-        description.judge(&scene, is_last, &mut self.seen).map_err(|it| (it, path.clone()))?;
+        let (world, now, events) = (self.points.world(state.world), state.now, &visit.events);
+        let judged = visit.copies.judge(&visit.log, |machine| {
+            description.judge(&Scene { machine, world, now, events }, is_last, &mut self.seen)
+        });
+        judged.map_err(|it| (it, path.clone()))?;
         for client in (0..state.clients.len()).filter(|&it| state.clients[it] != ENDED) {
             self.continue_client(visit, (state, path), client)?;
             self.crash(visit, (state, path), client)?;
@@ -481,7 +483,7 @@ impl Search<'_> {
             (!restarts, "clients that restart"),
             (old.is_none(), "an upgrade"),
             (self.builder.has_refusal.get(), refusal),
-            (true, "clocks that differ; watchers; backups"),
+            (true, "every order of a `HashMap`; clocks that differ; watchers; backups"),
             (true, "Raft, disks and repeated restores, which `simulate` samples"),
         ];
         let not_run = not_run.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect();

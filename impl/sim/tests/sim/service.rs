@@ -366,3 +366,14 @@ fn a_client_restarts_sleeps_and_chooses() {
     check.explore().unwrap();
     check.simulate(0..60).unwrap();
 }
+
+#[test]
+fn a_property_must_hold_on_a_restored_copy_whose_digest_is_right() {
+    let made = std::cell::Cell::new(0);
+    // Only the first copy is sound. No snapshot, digest or answer shows the field `bug`.
+    let bug = || if made.replace(made.get() + 1) == 0 { Bug::None } else { Bug::Repeats };
+    let check = Check::new(|| planted(bug())()).clients(1, async |_| {});
+    let failure =
+        check.always("it is sound", |it| it.state.bug == Bug::None).explore().unwrap_err();
+    assert!(failure.to_string().contains("breaks this property"), "{failure}");
+}

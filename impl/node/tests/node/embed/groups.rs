@@ -6,7 +6,8 @@ use ringleader_node::embed::{Config, Error, Halt, Host, Role, Watched};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A list of numbers. The number 0 sets a timer that adds a 1, and 13 halts.
+/// A list of numbers. The number 0 sets a timer that adds a 1, and 13 halts. On host 2, the number
+/// 99 goes to the front.
 #[derive(Default, Serialize, Deserialize)]
 struct List(Vec<u64>);
 
@@ -21,6 +22,7 @@ impl StateMachine for List {
         match number {
             0 => cx.wake_at(cx.now() + Duration::from_millis(3500), &1)?,
             13 => return Err(Halt::new("unlucky")),
+            99 if std::thread::current().name() == Some("member-2") => self.0.insert(0, number),
             _ => self.0.push(number),
         }
         cx.emit(&number);
@@ -155,6 +157,23 @@ fn a_group_moves_to_a_new_host_and_back() -> Result<(), Error> {
     zero.delete("b").wait()?;
     zero.remove_host(100).wait()?;
     assert_eq!(group.membership().wait()?.into_keys().collect::<Vec<_>>(), [0, 1, 2]);
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_host_whose_copy_differs_leaves_only_that_group_and_can_return() -> Result<(), Error> {
+    let site = Site::new(3);
+    let [zero, _one, two] = hosts(&site);
+    let [wrong, sound] = ["a", "b"].map(|name| two.create::<List>(name, 0..3).wait().unwrap());
+    wrong.transfer_leadership(2).wait()?;
+    for number in [1, 99] {
+        list(&zero, "a").apply(&number).wait()?;
+    }
+    report_when(&wrong, |it| it.role == Role::Removed);
+    assert_eq!(wrong.query_local(&()).wait()?, [1, 99]);
+    wrong.add_voter(2, "").wait()?;
+    assert_eq!((own_copy(&wrong), own_copy(&sound)), (vec![1, 99], vec![]));
     Ok(())
 }
 

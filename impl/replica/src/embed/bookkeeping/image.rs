@@ -168,7 +168,7 @@ impl Bookkeeping {
         self.applied = LogIndex(self.view.applied());
         let start = image.len() - self.restore(&image)?.len();
         self.note_checkpoint(self.end());
-        self.bridge.feed.skip_to(self.held());
+        self.bridge.note_restore(self.held());
         Ok((image, start))
     }
 

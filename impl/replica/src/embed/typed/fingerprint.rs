@@ -1,14 +1,24 @@
 //! Hashes a value through its `Serialize`, so that two values can be compared without `PartialEq`.
 //!
 //! The order within a sequence or a map does not count, because equal `HashSet`s and `HashMap`s
-//! iterate in different orders. Members compare digests across releases of the library, so the
-//! arithmetic must not change.
+//! iterate in different orders. Only a digest counts the order of the collections in [`LISTS`].
+//! Members compare digests across releases of the library, so the arithmetic must not change.
 
 use crate::embed::machine::BoxError;
 use serde::Serialize;
 use serde::ser::{self, Error as _};
+use std::any::type_name;
 
 type Error = rmp_serde::encode::Error;
+
+/// The collections whose order is a part of their value. Serde shows them like any set, so they are
+/// told by the names of their types.
+const LISTS: [&str; 4] = [
+    "&[",
+    "&alloc::vec::",
+    "&alloc::collections::vec_deque::",
+    "&alloc::collections::linked_list::",
+];
 
 /// Hashes all that a value shows to serde, including each `Some`, the types of numbers and the
 /// names of types.
@@ -163,6 +173,18 @@ impl ser::Serializer for Walk {
 
     fn serialize_seq(self, _: Option<usize>) -> Result<Contents, Error> {
         self.begin(1, "[]", "")
+    }
+
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<u64, Error> {
+        let is_list = !self.is_exact && LISTS.iter().any(|it| type_name::<I>().starts_with(it));
+        let mut contents = self.serialize_seq(None)?;
+        for element in elements {
+            contents.element(&element)?;
+            if is_list {
+                contents.hash = mix(0, contents.hash);
+            }
+        }
+        contents.finish()
     }
 
     fn serialize_tuple(self, _: usize) -> Result<Contents, Error> {

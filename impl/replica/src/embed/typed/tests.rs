@@ -306,3 +306,15 @@ fn values_and_digests_keep_their_bytes() {
     assert_eq!([digest(&old, 9).unwrap(), grown(0)], [17_473_631_907_669_744_675; 2]);
     assert_ne!(grown(0), grown(1));
 }
+
+#[test]
+fn a_digest_counts_the_order_of_lists_but_not_that_of_sets() {
+    use std::collections::{BinaryHeap, HashSet, LinkedList, VecDeque};
+    fn counts_order<C: FromIterator<u32> + Serialize>() -> bool {
+        let [up, down] = [(0..50).collect::<C>(), (0..50).rev().collect()].map(|it| digest(&it, 9));
+        up.unwrap() != down.unwrap()
+    }
+    assert!(counts_order::<Vec<_>>() && counts_order::<Box<[_]>>());
+    assert!(counts_order::<VecDeque<_>>() && counts_order::<LinkedList<_>>());
+    assert!(!counts_order::<HashSet<_>>() && !counts_order::<BinaryHeap<_>>());
+}
