@@ -138,10 +138,6 @@ pub(super) struct Gathering {
 const GATHERING_MAX: Duration = Duration::from_millis(1);
 const PENALTY_MAX: u32 = 1024;
 
-/// The number of commands at which a batch is always sent without waiting. With two such batches,
-/// the callers can prepare one while the cluster works on the other.
-const GATHERED_MAX: usize = 512;
-
 impl Gathering {
     pub(super) fn new() -> Self {
         Self { expected: 1, until: None, skips: 0, penalty: 0 }
@@ -157,7 +153,7 @@ impl Gathering {
 
     /// Returns the number of commands at which a batch is sent without waiting.
     pub(super) fn enough(&self) -> usize {
-        self.expected.clamp(1, GATHERED_MAX)
+        self.expected.max(1)
     }
 
     /// Returns the time until which a queue with too few commands should be held back, even though
