@@ -105,7 +105,7 @@ impl<S: State> Service<S> {
         for kind in Kind::ALL {
             let it = Rc::clone(&self);
             tasks.spawn_local(async move {
-                it.serve_reads(&it.lanes.reads.1[kind as usize], kind).await
+                it.serve_reads(&it.lanes.reads.1[kind as usize], kind).await;
             });
         }
         let it = Rc::clone(&self);

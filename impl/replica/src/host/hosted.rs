@@ -33,6 +33,7 @@ const ELECTION_ROUND_TRIPS: u64 = 4;
 /// list's version.
 type Summary = (Term, Role, Option<ReplicaId>, ReplicaSet, u64);
 
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) replica: Replica<S>,
     /// The replica's durable record in the registry.
