@@ -4,7 +4,7 @@
 //! and may abort until then. No message is ever removed, so the state says only which were sent.
 
 use ringleader_engine::spec::Builder;
-use ringleader_engine::{Fairness, Model, Property, Spec};
+use ringleader_engine::{Assumption, Fairness, Model, Property, Spec};
 
 /// The protocol, with the given number of RMs.
 #[derive(Clone)]
@@ -157,7 +157,8 @@ pub fn safe() -> Spec {
 }
 
 /// Checks the protocol with symmetry reduction. The RMs are interchangeable, so a state with sorted
-/// RMs represents all of its permutations.
+/// RMs represents all of its permutations. The model trusts that, because a search of all
+/// permutations, which would confirm it, has tens of millions of states.
 #[must_use]
 pub fn symmetric() -> Spec {
     let sorted = |state: &State| {
@@ -167,6 +168,7 @@ pub fn symmetric() -> Spec {
     };
     spec("2pc-symmetric", "the same with more RMs, up to their names", 10)
         .symmetry(sorted)
+        .trust(Assumption::Symmetry)
         .states(3_300)
         .build()
 }
