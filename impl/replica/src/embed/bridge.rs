@@ -49,7 +49,7 @@ impl Bridge {
         !self.is_wrong() && self.caller.as_ref().is_some_and(|(own, _)| *own == caller)
     }
 
-    /// Notes that the state differs from that of a majority, until a snapshot replaces it.
+    /// Notes that the state differs from that of a majority, until another state replaces it.
     pub fn mark_wrong(&self) {
         self.is_wrong.set(true);
     }
@@ -59,10 +59,15 @@ impl Bridge {
         self.is_wrong.get()
     }
 
-    pub(super) fn note_restore(&self, index: u64) {
+    /// Forgets a wrong state and its digests, because another state has taken its place.
+    pub(super) fn note_new_state(&self) {
         if self.is_wrong.take() {
             self.digests.take();
         }
+    }
+
+    pub(super) fn note_restore(&self, index: u64) {
+        self.note_new_state();
         self.feed.skip_to(index);
     }
 

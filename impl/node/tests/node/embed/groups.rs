@@ -4,9 +4,10 @@ use crate::embed::{Site, TIMEOUT, assert_refused, report_when, until};
 use ringleader_node::embed::typed::{Context, Member, StateMachine};
 use ringleader_node::embed::{Config, Error, Halt, Host, Role, Watched};
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-/// A list of numbers. The number 0 sets a timer that adds a 1, and 13 halts. On host 2, the number
+/// A list of numbers. The number 0 sets a timer that adds a 1, and 13 halts. On host 2, the first
 /// 99 goes to the front.
 #[derive(Default, Serialize, Deserialize)]
 struct List(Vec<u64>);
@@ -19,10 +20,12 @@ impl StateMachine for List {
     type Event = u64;
 
     fn apply(&mut self, cx: &mut Context<'_, Self>, number: u64) -> Result<u64, Halt> {
+        static HAS_ERRED: AtomicBool = AtomicBool::new(false);
+        let is_host_2 = std::thread::current().name() == Some("member-2");
         match number {
             0 => cx.wake_at(cx.now() + Duration::from_millis(3500), &1)?,
             13 => return Err(Halt::new("unlucky")),
-            99 if std::thread::current().name() == Some("member-2") => self.0.insert(0, number),
+            99 if is_host_2 && !HAS_ERRED.swap(true, Relaxed) => self.0.insert(0, number),
             _ => self.0.push(number),
         }
         cx.emit(&number);

@@ -97,6 +97,7 @@ pub(super) fn damaged() -> StateError {
 impl Bookkeeping {
     /// Creates the initial state, with no entry applied.
     pub(super) fn new(kind: Kind, view: View, limits: Limits, bridge: Rc<Bridge>) -> Self {
+        bridge.note_new_state();
         let (sessions, facts, members, applied, chunks) = Default::default();
         let (timeline, held, progress, checkpoints, loaded) = Default::default();
         Self {
