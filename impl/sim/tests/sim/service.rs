@@ -367,13 +367,31 @@ fn a_client_restarts_sleeps_and_chooses() {
     check.simulate(0..60).unwrap();
 }
 
+/// A machine whose only field shows in no snapshot, digest or answer.
+#[derive(Serialize, Deserialize)]
+struct Cache {
+    #[serde(skip)]
+    is_warm: bool,
+}
+
+impl StateMachine for Cache {
+    type Command = ();
+    type Answer = ();
+    type Query = ();
+    type Reply = ();
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, Self>, (): ()) -> Result<(), Halt> {
+        Ok(())
+    }
+
+    fn query(&self, (): ()) {}
+}
+
 #[test]
 fn a_property_must_hold_on_a_restored_copy_whose_digest_is_right() {
-    let made = std::cell::Cell::new(0);
-    // Only the first copy is sound. No snapshot, digest or answer shows the field `bug`.
-    let bug = || if made.replace(made.get() + 1) == 0 { Bug::None } else { Bug::Repeats };
-    let check = Check::new(|| planted(bug())()).clients(1, async |_| {});
-    let failure =
-        check.always("it is sound", |it| it.state.bug == Bug::None).explore().unwrap_err();
+    let check = Check::new(|| Cache { is_warm: true });
+    let check = check.clients(1, async |client| _ = client.apply(&()).await);
+    let failure = check.always("it is warm", |it| it.state.is_warm).explore().unwrap_err();
     assert!(failure.to_string().contains("breaks this property"), "{failure}");
 }
