@@ -88,8 +88,8 @@ pub(super) struct Selection {
     /// The reason why the search cannot check anything, if there is one.
     pub(super) unjudged: Option<String>,
     pub(super) trusts_symmetry: bool,
-    /// Whether the search goes on however many states its `Hash` would have merged.
-    pub(super) is_patient: bool,
+    /// The assumptions whose checks go on however many states they take.
+    pub(super) distrusted: Vec<Assumption>,
 }
 
 impl Selection {
@@ -122,7 +122,7 @@ impl Selection {
             ignored: ignored.clone(),
             unjudged: None,
             trusts_symmetry: options.trusts(Assumption::Symmetry, &checks.trusted),
-            is_patient: options.distrusted.contains(&Assumption::Hash),
+            distrusted: options.distrusted.clone(),
         };
         if let Some(why) = repeated_property(&spec.all_properties()) {
             selection.unjudged = Some(why);

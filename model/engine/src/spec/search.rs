@@ -2,7 +2,8 @@
 //! whole graph.
 //!
 //! A search with symmetry is followed by one without it, unless it finds a counterexample that replays, or finds none
-//! and may trust the symmetry.
+//! and may trust the symmetry. No cheaper check is complete. A model is arbitrary code, so it may fail in any one state
+//! that was never generated, even if every generated state agrees with its representative.
 
 use super::Spec;
 use super::checks::Selection;
@@ -11,12 +12,17 @@ use super::space::Values;
 use super::typed::Mode;
 use super::verdict::Finding;
 use crate::search::limits::{self, Resource};
-use crate::search::options::Options;
+use crate::search::options::{Assumption, Options};
 use crate::search::words::{Reader, Writer};
 use crate::search::{CheckpointError, Progress, checkpoint, levels};
 use ringleader_trace::Trace;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+
+/// The search that confirms a symmetry may visit this many states, or [`CONFIRMED_FACTOR`] times as many as the first.
+const CONFIRMED_STATES: u64 = 2_000_000;
+/// A little more than the 24 permutations of four names.
+const CONFIRMED_FACTOR: u64 = 30;
 
 /// Returns the message for a counterexample that is not reported because it occurs only under
 /// symmetry reduction.
@@ -206,17 +212,18 @@ impl<'s> Search<'s> {
     ///
     /// If the bytes are corrupt or belong to another search. `self` is then unchanged.
     pub fn resume(&mut self, saved: &[u8]) -> Result<(), ResumeError> {
-        let restore = |input: &mut Reader<'_>, symmetry| {
-            let mut search =
-                levels::Search::new(self.anew(symmetry), self.first.threads(), self.first.width);
+        let restore = |input: &mut Reader<'_>, space| {
+            let mut search = levels::Search::new(space, self.first.threads(), self.first.width);
             let is_read = input
                 .list()
                 .and_then(|it| checkpoint::from_bytes(&mut search, &self.identity(), it));
             is_read.map(|()| search).ok_or(ResumeError)
         };
         let mut input = Reader(saved);
-        let first = restore(&mut input, self.first.space.mode.symmetry)?;
-        let second = (!input.0.is_empty()).then(|| restore(&mut input, false)).transpose()?;
+        let first = restore(&mut input, self.anew(self.first.space.mode.symmetry))?;
+        let second = (!input.0.is_empty())
+            .then(|| restore(&mut input, self.unreduced(&first)))
+            .transpose()?;
         *self = Self { first, second };
         Ok(())
     }
@@ -234,6 +241,15 @@ impl<'s> Search<'s> {
         Values::new(spec, selection.clone(), Mode { symmetry, ..*mode }, *depth_max)
     }
 
+    /// Creates the space of the search that follows `first`.
+    fn unreduced(&self, first: &Levels<'_>) -> Values<'s> {
+        let mut space = self.anew(false);
+        if !space.selection.distrusted.contains(&Assumption::Symmetry) {
+            space.states_max = CONFIRMED_STATES.max(CONFIRMED_FACTOR * first.progress().states);
+        }
+        space
+    }
+
     /// Converts the result of the first search into an outcome. Runs a second search if the first
     /// cannot be trusted.
     fn conclude(&mut self, has_ended: bool, again: Again<'_, 's>) -> Outcome {
@@ -246,13 +262,13 @@ impl<'s> Search<'s> {
         if !space.mode.symmetry || is_confirmed && (!has_passed || trusts_symmetry || is_example) {
             return outcome(&self.first, ending);
         }
-        let unreduced = self.anew(false);
+        let unreduced = self.unreduced(&self.first);
         let has_ended = again(&mut self.second, unreduced);
         let Some(second) = &self.second else { return outcome(&self.first, Ending::Stopped) };
         let whole = if has_ended { ending_of(second).0 } else { Ending::Stopped };
         let states = second.progress().states;
         let (mut outcome, note) = match whole {
-            Ending::Holds | Ending::Vacuous { .. } if !is_confirmed => {
+            Ending::Holds | Ending::Vacuous { .. } | Ending::Undecided { .. } if !is_confirmed => {
                 return outcome(second, ending);
             }
             Ending::Violated { .. } => (

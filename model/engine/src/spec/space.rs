@@ -14,6 +14,7 @@ use crate::search::Found;
 use crate::search::fingerprint::Width;
 use crate::search::frontier::Waiting;
 use crate::search::levels::{Foreign, Space, Visit};
+use crate::search::options::Assumption;
 use crate::search::panics::{NO_PANIC, NO_PROPERTY_PANIC, caught};
 use crate::search::sieve::Visited;
 use rustc_hash::FxHashMap;
@@ -32,6 +33,8 @@ pub(super) struct Values<'s> {
     pub(super) selection: Selection,
     pub(super) mode: Mode,
     pub(super) depth_max: Option<usize>,
+    /// The number of states beyond which the search gives up.
+    pub(super) states_max: u64,
     findings: Mutex<Findings>,
 }
 
@@ -76,7 +79,7 @@ impl<'s> Values<'s> {
         mode: Mode,
         depth_max: Option<usize>,
     ) -> Self {
-        Self { spec, selection, mode, depth_max, findings: Mutex::default() }
+        Self { spec, selection, mode, depth_max, states_max: u64::MAX, findings: Mutex::default() }
     }
 
     pub(super) fn findings(&self) -> MutexGuard<'_, Findings> {
@@ -146,7 +149,11 @@ impl<'s> Values<'s> {
 
     /// Returns whether the search ends because the model's `Hash` would merge nearly all of its states.
     pub(super) fn is_runaway(&self, findings: &Findings) -> bool {
-        findings.merges.is_runaway() && !self.selection.is_patient
+        findings.merges.is_runaway() && !self.selection.distrusted.contains(&Assumption::Hash)
+    }
+
+    pub(super) fn is_too_large(&self, findings: &Findings) -> bool {
+        u64::from(findings.trails.count()) > self.states_max
     }
 
     /// Reports a deadlock if a state that is not final has no reliable step. As in TLC, a step that changes nothing counts.
@@ -402,7 +409,7 @@ impl Space for Values<'_> {
 
     fn is_violated(&self) -> bool {
         let findings = self.findings();
-        findings.violation.is_some() || self.is_runaway(&findings)
+        findings.violation.is_some() || self.is_runaway(&findings) || self.is_too_large(&findings)
     }
 
     fn bytes(&self) -> usize {

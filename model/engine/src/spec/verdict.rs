@@ -51,6 +51,14 @@ impl Values<'_> {
             );
             return Finding::Other(Ending::Undecided { why });
         }
+        if self.is_too_large(findings) {
+            let why = format!(
+                "only a search without the symmetry can confirm it, and that has over {} states; check smaller bounds, \
+                 and add `.trust(Assumption::Symmetry)` for these, or search on with `--distrust symmetry`",
+                self.states_max
+            );
+            return Finding::Other(Ending::Undecided { why });
+        }
         if findings.initial == 0 {
             let why = self.selection.unjudged.as_deref().unwrap_or(NO_INITIAL_STATE);
             return Finding::Other(Ending::Undecided { why: why.to_owned() });

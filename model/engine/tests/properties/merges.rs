@@ -157,6 +157,40 @@ fn a_symmetry_that_is_wrong_only_far_from_the_start_hides_nothing_unless_it_is_t
     assert!(states == 3 && matches!(verdict, Verdict::Violated { trace: it, .. } if it == trace));
 }
 
+/// Tosses a coin 21 times. The state is a 1 followed by a bit for each toss.
+struct Tosses;
+
+impl Model for Tosses {
+    type State = u64;
+    type Action = u64;
+
+    fn init_states(&self) -> Vec<u64> {
+        vec![1]
+    }
+
+    fn actions(&self, _: &u64, actions: &mut Vec<u64>) {
+        actions.extend([0, 1]);
+    }
+
+    fn next_state(&self, tosses: &u64, toss: u64) -> Option<u64> {
+        Some(2 * tosses + toss).filter(|it| it.ilog2() <= 21)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_symmetry_that_is_too_large_to_confirm_is_undecided() {
+    let found = |distrusted| {
+        let spec = Spec::new("tosses", "", Tosses).always("ANY", |_, _| true).trust_hash();
+        let spec = spec.symmetry(|it| 1 << it.ilog2()).build();
+        spec.search(&Options { distrusted, ..Options::default() }).run(&mut |_, _| true).ending
+    };
+    assert!(
+        matches!(found(vec![]), Ending::Undecided { why } if why.contains("over 2000000 states"))
+    );
+    assert!(matches!(found(vec![Assumption::Symmetry]), Ending::Holds));
+}
+
 /// Actor 0 times out and passes a baton to actor 1, which then times out too.
 #[derive(Clone)]
 struct Baton;
