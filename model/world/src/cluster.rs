@@ -304,8 +304,7 @@ impl<T: Process, G: Ghost> Bounded for Cluster<T, G> {
 }
 
 impl<T: Process, G: Ghost> Snapshot<'_, Cluster<T, G>> {
-    /// Returns the process of node `id`. Its clock reads 0, because times are always relative to
-    /// the present.
+    /// Returns the process of node `id`. Compare its deadlines with [`Self::now`].
     ///
     /// # Panics
     ///

@@ -114,16 +114,21 @@ impl Move {
 }
 
 impl<P: Protocol> Runs<P> {
-    /// Builds a [`Spec`] from an unexplored world. `add` adds the properties.
+    /// Prepares an unexplored world for [`Self::spec`].
+    pub(crate) fn world(mut world: World<P>) -> Arc<World<P>> {
+        world.set_properties(Vec::new());
+        world.has_all_rates = true;
+        Arc::new(world)
+    }
+
+    /// Builds a [`Spec`] from a prepared world. `add` adds the properties.
     pub(crate) fn spec(
         name: &'static str,
-        mut world: World<P>,
+        world: Arc<World<P>>,
         assumptions: Assumptions<P>,
         add: impl FnOnce(Builder<Self>) -> Builder<Self>,
     ) -> Spec {
-        world.set_properties(Vec::new());
-        world.has_all_rates = true;
-        let (nodes, world) = (world.protocol().nodes(), Arc::new(world));
+        let nodes = world.protocol().nodes();
         let builder = Spec::new(name, "", Self { world: Arc::clone(&world), assumptions })
             .exact_hash()
             .nodes(nodes, |_| (0, None))
@@ -135,11 +140,16 @@ impl<P: Protocol> Runs<P> {
 
     /// Evaluates a function of the protocol on a snapshot of `state`.
     pub(crate) fn ask<T>(&self, state: &RunState, ask: &dyn Fn(&P, &Snapshot<'_, P>) -> T) -> T {
-        ask(self.world.protocol(), &self.snapshot(state))
+        self.world.note_states([&state.world]);
+        ask(self.world.protocol(), &self.world.snapshot(&state.world))
     }
 
-    pub(crate) fn snapshot(&self, state: &RunState) -> Snapshot<'_, P> {
-        self.world.snapshot(&state.world)
+    /// Returns the protocol, and snapshots of the states before and after a step.
+    pub(crate) fn step(&self, states: [&RunState; 2]) -> (&P, [Snapshot<'_, P>; 2]) {
+        let states = states.map(|it| &it.world);
+        self.world.note_states([states[0]]);
+        self.world.note_states(states);
+        (self.world.protocol(), states.map(|it| self.world.snapshot(it)))
     }
 
     fn fairness(&self, state: &State, action: &Action) -> Fairness {

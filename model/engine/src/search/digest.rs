@@ -9,7 +9,7 @@ use std::fmt::{self, Debug, Write};
 
 /// The hash of a value's `Debug` form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Digest(u64);
+pub struct Digest(pub u64);
 
 impl Digest {
     /// Computes the digest of a value.

@@ -35,7 +35,7 @@ pub(super) const STALE_WALKS_MAX: usize = 6;
 const SYMMETRY_EVERY: usize = 6;
 /// The initial clock value of a plain copy. It is nonzero, so that a deadline set by `recover`
 /// immediately differs between the copies.
-const FIRST_TICK: u64 = 1_000;
+pub(crate) const FIRST_TICK: u64 = 1_000;
 /// The idle times, in ticks, after which the allowed requests are also compared. A timeout may be
 /// longer than a whole walk.
 const WAITS: [u64; 4] = [1, 10, 1_000, 1 << 30];
@@ -227,7 +227,7 @@ pub(crate) struct Twins<P: Protocol> {
     io: IoNumber,
     /// Whether the machine has halted. A halted machine need not rebase, so the copies are not
     /// compared until it restarts.
-    has_halted: bool,
+    pub(crate) has_halted: bool,
 }
 
 impl<P: Protocol> Twins<P> {
@@ -252,6 +252,13 @@ impl<P: Protocol> Twins<P> {
         if self.has_halted {
             self.plain = self.rebased.clone();
         }
+    }
+
+    /// Returns `node` with the plain copy as its machine, and with that copy's clock.
+    pub(crate) fn plain_node(&self, node: &Node<P>) -> Node<P> {
+        let mut plain = self.plain.clone();
+        plain.rebase(Tick(0), self.io);
+        node.with_machine(plain, Tick(self.time.0 + node.now().0))
     }
 
     /// Returns these copies of `node` with the nodes renamed.

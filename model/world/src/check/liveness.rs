@@ -16,6 +16,7 @@
 
 use crate::check::confirm::{self, Doubt};
 use crate::report::counterexample::narrate;
+use crate::world::past::Condition;
 use crate::world::protocol::Protocol;
 use crate::world::{Action, NO_HALT, State, World};
 use ringleader_engine::check::{Options, Progress, Report, Resource, Verdict, cpu_since, cpu_time};
@@ -26,6 +27,7 @@ use ringleader_trace::Trace;
 use rustc_hash::{FxHashMap, FxHashSet};
 use stateright::Model;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// A goal that must remain reachable.
@@ -109,6 +111,11 @@ pub(crate) fn search<P: Protocol>(
     };
     let reserve = future.states.iter().filter(|state| !within(state)).count();
     let good = future.states.iter().filter(|state| (goal.reached)(world, state)).count();
+    let Goal { name, reached, judged: is_judged } = *goal;
+    let conditions = [reached, is_judged].map(|holds| -> Condition<P> {
+        (name, Arc::new(move |world, [it, _]| holds(world, &it.state).into()))
+    });
+    let doubt = || world.doubt(&conditions, &bounded.states);
     Report {
         states: bounded.states.len() + future.states.len(),
         transitions: bounded.transitions + future.edges.len(),
@@ -123,7 +130,7 @@ pub(crate) fn search<P: Protocol>(
             ("of these reached by the reserve alone, not judged", reserve as u64),
             ("of these good", good as u64),
         ],
-        ..Report::empty(super::safety::audited(world, verdict))
+        ..Report::empty(super::safety::audited(verdict, &doubt))
     }
 }
 

@@ -104,15 +104,15 @@ fn by_own_engine<P: Protocol>(
         coverage: [coverage, by_input].concat(),
         bytes_max: Some(outcome.bytes_max),
         collision_odds: Some(collision_odds(outcome.states, options.width)),
-        ..Report::empty(audited(world, verdict))
+        ..Report::empty(audited(verdict, &|| world.doubt(&[], &[])))
     }
 }
 
-/// Makes a search without a violation undecided if it has rested on a false assumption.
-pub(super) fn audited<P: Protocol>(world: &World<P>, verdict: Verdict) -> Verdict {
+/// Makes a search without a violation undecided if `doubt` finds that it has rested on a false assumption.
+pub(crate) fn audited(verdict: Verdict, doubt: &dyn Fn() -> Option<String>) -> Verdict {
     let has_passed =
         matches!(verdict, Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Cut { .. });
-    has_passed.then(|| world.doubt()).flatten().map_or(verdict, |why| Verdict::Undecided { why })
+    has_passed.then(doubt).flatten().map_or(verdict, |why| Verdict::Undecided { why })
 }
 
 /// Takes random walks through a world. Returns a report and, if a walk violated a property, the
@@ -210,7 +210,7 @@ fn by_stateright<P: Protocol>(
         occurred: world.occurred(&coverage),
         coverage,
         collision_odds: Some(collision_odds(states as u64, Width::Narrow)),
-        ..Report::empty(audited(world, verdict))
+        ..Report::empty(audited(verdict, &|| world.doubt(&[], &[])))
     }
 }
 

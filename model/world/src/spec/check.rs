@@ -69,6 +69,10 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Builds the spec that checks the properties of runs in `world`, which must not use symmetry.
     pub(super) fn runs(&self, world: World<P>) -> Spec {
+        self.runs_in(Runs::world(world))
+    }
+
+    fn runs_in(&self, world: Arc<World<P>>) -> Spec {
         Runs::spec(self.name, world, self.assumptions.clone(), |builder| {
             let builder = builder.bounds(self.describe_bounds());
             self.of_runs.iter().fold(builder, |builder, it| (it.add)(builder, it.name))
@@ -186,8 +190,8 @@ impl<P: Bounded> WorldSpec<P> {
             (!trusted.is_empty()).then(|| format!("assumes that {}", trusted.join(", and that "))),
         );
         report.notes.extend(audit.waits.get().map(|it| {
-            format!("`rebase`: every step was checked after each wait of up to {it} ticks and some longer ones, with past \
-                 times up to 3 ticks apart and at some longer distances; properties see every past time as 0")
+            format!("`rebase`: every step was checked after each wait of up to {it} ticks and some longer ones, and \
+                 every step and property with past times up to 3 ticks apart and at some longer distances")
         }));
         if audit.has_full_link.load(Ordering::Relaxed) {
             report.notes.push(
@@ -421,7 +425,13 @@ impl<P: Bounded> WorldSpec<P> {
         });
         let options =
             Options { from: beginning.as_ref().map(|it| (it, it.steps.len())), ..options };
-        let report = Listed::check(&self.runs(world), &options, progress);
+        let world = Runs::world(world);
+        let mut report = Listed::check(&self.runs_in(Arc::clone(&world)), &options, progress);
+        let mut conditions = self.conditions.clone();
+        // A refinement `R` has parts with names such as `R/FAIRNESS`.
+        let is_part = |name: &str, of| name.split('/').next() == Some(of) || name == of;
+        conditions.retain(|it| options.property.is_none_or(|name| is_part(name, it.0)));
+        report.verdict = safety::audited(report.verdict, &|| world.doubt_past(&conditions, &[]));
         let verdict = match (before.verdict, report.verdict) {
             (open @ (Verdict::Vacuous { .. } | Verdict::Cut { .. }), Verdict::Holds) => open,
             (cut @ Verdict::Cut { .. }, Verdict::Vacuous { .. }) => cut,

@@ -9,9 +9,11 @@ use crate::check::kept::Kept;
 use crate::check::liveness::Goal;
 use crate::check::swarm::Swarm;
 use crate::runs::{Assumptions, Request, RunState, Runs};
+use crate::world::past::Condition;
 use crate::world::protocol::{Bounded, Kind, Predicate, Property, Snapshot};
 use crate::world::{Audit, Bounds, World};
 use ringleader_engine::check::Reduction;
+use ringleader_engine::search::digest::Digest;
 use ringleader_engine::spec::{Builder, DEADLOCK, liveness_of_refinement};
 use ringleader_engine::{Assumption, Fairness, Tier};
 use stateright::Model;
@@ -61,6 +63,8 @@ pub struct WorldSpec<P: Bounded> {
     /// The state properties that this spec adds to the protocol's own.
     added: Vec<Property<P>>,
     of_runs: Vec<OfRuns<P>>,
+    /// The functions of states and steps that the properties of runs consist of.
+    conditions: Vec<Condition<P>>,
     assumptions: Assumptions<P>,
     /// The suffix that [`Self::for_each`] appends to property names.
     suffix: String,
@@ -112,6 +116,7 @@ impl<P: Bounded> WorldSpec<P> {
             goal: None,
             added: Vec::new(),
             of_runs: Vec::new(),
+            conditions: Vec::new(),
             assumptions: Assumptions {
                 is_lossy: true,
                 becomes_timely: false,
@@ -269,20 +274,26 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Adds a property of steps. `holds` gets the states before and after each step.
     pub fn always_step(
-        self,
+        mut self,
         name: &'static str,
         holds: impl Fn(&P, &Snapshot<'_, P>, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
         let holds = Arc::new(holds);
+        let copy = Arc::clone(&holds);
+        self.conditions.push((
+            self.suffixed(name),
+            Arc::new(move |world, [one, other]| {
+                copy(world.protocol(), &one.seen, &other.seen).into()
+            }),
+        ));
         self.add_of_runs(
             name,
             false,
             Arc::new(move |builder, name| {
                 let holds = Arc::clone(&holds);
                 builder.always_step(name, move |runs, before, _, after| {
-                    runs.ask(before, &|protocol, before| {
-                        holds(protocol, before, &runs.snapshot(after))
-                    })
+                    let (protocol, [before, after]) = runs.step([before, after]);
+                    holds(protocol, &before, &after)
                 })
             }),
         )
@@ -290,7 +301,7 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Requires that this world refines `other` under the mapping `map`: see [`Builder::refines`].
     pub fn refines<A>(
-        self,
+        mut self,
         name: &'static str,
         other: A,
         map: impl Fn(&P, &Snapshot<'_, P>) -> A::State + Send + Sync + 'static,
@@ -298,8 +309,8 @@ impl<P: Bounded> WorldSpec<P> {
     where
         A: Model<State: PartialEq + Debug> + Clone + Send + Sync + 'static,
     {
-        let (map, parts) =
-            (Arc::new(map), liveness_of_refinement(self.suffixed(name), &other, false));
+        let map = self.noted(self.suffixed(name), map, |it| Digest::of(&it).0);
+        let parts = liveness_of_refinement(self.suffixed(name), &other, false);
         let add: Add<P> = Arc::new(move |it, name| it.refines(name, other.clone(), lift(&map)));
         self.add_of_runs(name, false, add).with_parts(parts)
     }
@@ -307,7 +318,7 @@ impl<P: Bounded> WorldSpec<P> {
     /// Requires that this world refines `other`, including its fairness: see
     /// [`Builder::refines_fairly`].
     pub fn refines_fairly<A>(
-        self,
+        mut self,
         name: &'static str,
         other: A,
         map: impl Fn(&P, &Snapshot<'_, P>) -> A::State + Send + Sync + 'static,
@@ -316,8 +327,8 @@ impl<P: Bounded> WorldSpec<P> {
     where
         A: Model<State: PartialEq + Debug, Action: Debug> + Clone + Send + Sync + 'static,
     {
-        let (map, parts) =
-            (Arc::new(map), liveness_of_refinement(self.suffixed(name), &other, true));
+        let map = self.noted(self.suffixed(name), map, |it| Digest::of(&it).0);
+        let parts = liveness_of_refinement(self.suffixed(name), &other, true);
         let add: Add<P> =
             Arc::new(move |it, name| it.refines_fairly(name, other.clone(), lift(&map), fairness));
         self.add_of_runs(name, false, add).with_parts(parts)
@@ -338,7 +349,7 @@ impl<P: Bounded> WorldSpec<P> {
         mut self,
         is_final: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let is_final = Arc::new(is_final);
+        let is_final = self.noted(DEADLOCK, is_final, u64::from);
         let mut add: Add<P> = Arc::new(move |it, _| it.deadlock_free(lift(&is_final)));
         if let Some(at) = self.of_runs.iter().position(|it| it.name == DEADLOCK) {
             let earlier = self.of_runs.remove(at).add;
@@ -351,12 +362,13 @@ impl<P: Bounded> WorldSpec<P> {
     /// Requires that in every fair run, each state that satisfies `from` either satisfies `to` or
     /// is followed by a state that does.
     pub fn leads_to(
-        self,
+        mut self,
         name: &'static str,
         from: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
         to: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let (from, to) = (Arc::new(from), Arc::new(to));
+        let own = self.suffixed(name);
+        let (from, to) = (self.noted(own, from, u64::from), self.noted(own, to, u64::from));
         self.add_of_runs(
             name,
             true,
@@ -366,21 +378,21 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Requires that every fair run reaches a state that satisfies `holds`.
     pub fn eventually(
-        self,
+        mut self,
         name: &'static str,
         holds: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let holds = Arc::new(holds);
+        let holds = self.noted(self.suffixed(name), holds, u64::from);
         self.add_of_runs(name, true, Arc::new(move |it, name| it.eventually(name, lift(&holds))))
     }
 
     /// Requires that every fair run satisfies `holds` infinitely often.
     pub fn always_eventually(
-        self,
+        mut self,
         name: &'static str,
         holds: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let holds = Arc::new(holds);
+        let holds = self.noted(self.suffixed(name), holds, u64::from);
         self.add_of_runs(
             name,
             true,
@@ -390,11 +402,11 @@ impl<P: Bounded> WorldSpec<P> {
 
     /// Requires that every fair run satisfies `holds` from some point on.
     pub fn eventually_always(
-        self,
+        mut self,
         name: &'static str,
         holds: impl Fn(&P, &Snapshot<'_, P>) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let holds = Arc::new(holds);
+        let holds = self.noted(self.suffixed(name), holds, u64::from);
         self.add_of_runs(
             name,
             true,
@@ -415,6 +427,18 @@ impl<P: Bounded> WorldSpec<P> {
             self = add(self, node);
         }
         Self { suffix: outer, ..self }
+    }
+
+    /// Adds a function of the property `name` to the [conditions](Self::conditions), and returns it for the search.
+    fn noted<T: 'static, F>(&mut self, name: &'static str, ask: F, number: fn(T) -> u64) -> Arc<F>
+    where
+        F: Fn(&P, &Snapshot<'_, P>) -> T + Send + Sync + 'static,
+    {
+        let ask = Arc::new(ask);
+        let copy = Arc::clone(&ask);
+        self.conditions
+            .push((name, Arc::new(move |world, [it, _]| number(copy(world.protocol(), &it.seen)))));
+        ask
     }
 
     /// Returns `name` with the current `for_each` suffix. Reports hold `&'static str`, so a name

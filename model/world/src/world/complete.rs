@@ -6,13 +6,15 @@
 //! * **Equality.** Whenever a value is interned as an earlier one, the two must have the same `Debug` form.
 //! * **Symmetry.** Under every permutation, a node must offer the same steps with the same results, and the history and
 //!   the properties must not change. By induction, every renaming of a run is then a run.
-//! * **`rebase`.** Each step is repeated on [`Twins`], of which one is never rebased.
+//! * **`rebase`.** Each step is repeated on [`Twins`], of which one is never rebased. [`super::past`] tests the
+//!   properties on such twins.
 
 use super::action::NO_KIND;
 use super::memo::intern::Interner;
+use super::past::{Condition, Pasts};
 use super::step::{Cause, Outcome, UNEVENTFUL};
 use super::verdict::{Part, Subject};
-use super::{Action, NOBODY, World};
+use super::{Action, NOBODY, State, World};
 use crate::check::audit::{self, Twins};
 use crate::world::clock::Clocks;
 use crate::world::node::{Call, Fsync, Node, NodeEvent};
@@ -34,6 +36,7 @@ const HORIZON: u64 = 3;
 const AGES: [u64; 8] = [4, 8, 16, 64, 256, 1 << 10, 1 << 16, 1 << 24];
 /// The number of steps after a wait that a small world can afford. It determines up to which length every wait is tried.
 const WAITS_AFFORDED: usize = 30_000;
+const WITHOUT_REBASE: &str = "`rebase` changes how a node behaves: without it, the node";
 
 /// What a check tests completely, and what its worlds have noticed.
 #[derive(Default)]
@@ -68,6 +71,14 @@ impl Audit {
         }
     }
 
+    /// Runs a test, unless an assumption has proved false already. `what` begins the description of a panic.
+    fn run(&self, what: &str, test: impl FnOnce() -> Result<(), String>) {
+        if self.doubt.get().is_none() {
+            let panicked = |it: Panic| Err(format!("{what} {}", it.notes().join(" ")));
+            self.note(caught(test).unwrap_or_else(panicked));
+        }
+    }
+
     /// Tests two values that the world takes for the same.
     pub(super) fn compare<T: PartialEq + Debug>(&self, made: &T, kept: &T) {
         if self.tests_equality && Digest::of(made) != Digest::of(kept) {
@@ -96,6 +107,9 @@ struct Uses<P: Protocol> {
     /// The histories with which the node's requests were listed.
     ghosts: Vec<u32>,
 }
+
+/// Receives the ids of a node and its twins, before and after a step. For a state, both are the same.
+type Record<'n, P> = &'n mut dyn FnMut([u32; 2], [&Twins<P>; 2]);
 
 impl<P: Protocol> World<P> {
     /// Returns the steps that were computed so far, in an order that depends only on their ids.
@@ -135,33 +149,31 @@ impl<P: Protocol> World<P> {
             .collect()
     }
 
-    /// Tests every step of a search that has ended, and describes the first false assumption.
-    pub(crate) fn doubt(&self) -> Option<String> {
-        let Audit { tests_symmetry, tests_rebase, .. } = *self.audit;
-        if tests_rebase || tests_symmetry {
-            let mut steps = self.steps_so_far();
-            steps.retain(|it| it.0.node != NOBODY);
-            let mut offers: Vec<Cause> = self.offers.iter().map(|it| *it).collect();
-            offers.sort_unstable();
-            let test = |is_wanted, what, test: fn(&Self, &[_], &[_]) -> _| {
-                if is_wanted {
-                    let panicked = |it: Panic| Err(format!("{what} {}", it.notes().join(" ")));
-                    self.audit
-                        .note(caught(|| test(self, &steps, &offers)).unwrap_or_else(panicked));
-                }
-            };
-            test(
-                tests_symmetry && self.is_symmetric(),
-                "the symmetry is wrong: a renamed node",
-                Self::test_symmetry,
-            );
-            test(
-                tests_rebase,
-                "`rebase` changes how a node behaves: without it, the node",
-                Self::test_rebase,
-            );
+    /// Tests every step of a search that has ended, and describes the first false assumption. `more` and `states` are
+    /// for [`Self::test_past`].
+    pub(crate) fn doubt(&self, more: &[Condition<P>], states: &[State]) -> Option<String> {
+        if self.audit.tests_symmetry && self.is_symmetric() {
+            self.audit.run("the symmetry is wrong: a renamed node", || self.test_symmetry());
         }
+        if self.audit.tests_rebase {
+            self.audit.run(WITHOUT_REBASE, || self.test_rebase());
+        }
+        self.doubt_past(more, states)
+    }
+
+    /// Like [`Self::doubt`], but tests only the properties.
+    pub(crate) fn doubt_past(&self, more: &[Condition<P>], states: &[State]) -> Option<String> {
+        self.audit.run(WITHOUT_REBASE, || self.test_past(more, states));
         self.audit.doubt.get().cloned()
+    }
+
+    /// Returns the steps that nodes have taken after their first start, and the listings of their own actions.
+    fn steps_and_offers(&self) -> (Vec<(Cause, Outcome)>, Vec<Cause>) {
+        let mut steps = self.steps_so_far();
+        steps.retain(|it| it.0.node != NOBODY);
+        let mut offers: Vec<Cause> = self.offers.iter().map(|it| *it).collect();
+        offers.sort_unstable();
+        (steps, offers)
     }
 
     fn asymmetry(&self, permutation: usize, what: &str) -> Result<(), String> {
@@ -170,7 +182,7 @@ impl<P: Protocol> World<P> {
     }
 
     /// Returns the id of a renamed node state, as the search computes it.
-    fn in_class(&self, node: u32, permutation: usize) -> u32 {
+    pub(super) fn in_class(&self, node: u32, permutation: usize) -> u32 {
         let (place, images) = self.member(node);
         images[self.permutations().in_turn(place.permutation.into(), permutation)]
     }
@@ -215,13 +227,13 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    fn test_symmetry(&self, steps: &[(Cause, Outcome)], offers: &[Cause]) -> Result<(), String> {
-        let protocol = &self.protocol;
+    fn test_symmetry(&self) -> Result<(), String> {
+        let (protocol, (steps, offers)) = (&self.protocol, self.steps_and_offers());
         let events =
             |it: &Outcome| (it.events != UNEVENTFUL).then(|| &self.events.get(it.events).1);
         for permutation in 1..self.permutations().len() {
             let name = self.namer(permutation);
-            for &Cause { node, ghost, .. } in offers {
+            for &Cause { node, ghost, .. } in &offers {
                 let [one, other] = [node, self.in_class(node, permutation)].map(|it| self.node(it));
                 let requests = |node| protocol.requests(self.ghosts.get(ghost), node).into_iter();
                 let renamed =
@@ -246,7 +258,7 @@ impl<P: Protocol> World<P> {
                     );
                 }
             }
-            for (cause, outcome) in steps {
+            for (cause, outcome) in &steps {
                 let other = self.renamed_cause(*cause, permutation).map(|it| self.outcome(it));
                 let from = self.node(cause.node).id;
                 let sends_alike = |other: &Outcome, to: ReplicaId| {
@@ -288,37 +300,65 @@ impl<P: Protocol> World<P> {
         Some(Cause { node, action: action.code(), ..cause })
     }
 
-    /// Follows every sequence of the search's steps that a single node can take, with twins.
-    fn test_rebase(&self, steps: &[(Cause, Outcome)], offers: &[Cause]) -> Result<(), String> {
-        let (mut all, clocks) = (BTreeMap::new(), self.protocol.clocks());
+    /// Returns what the search has done in each state of a node.
+    fn uses(&self) -> BTreeMap<u32, Uses<P>> {
+        let (mut all, (steps, offers)) = (BTreeMap::new(), self.steps_and_offers());
         let unused = || Uses { steps: Vec::new(), ghosts: Vec::new() };
         for (cause, outcome) in steps {
             let fsync = if cause.at_once { Fsync::Immediate } else { self.bounds.fsync };
-            let step = self.node_event_of(*cause).map(|it| (it, fsync, outcome.node));
+            let step = self.node_event_of(cause).map(|it| (it, fsync, outcome.node));
             all.entry(cause.node).or_insert_with(unused).steps.extend(step);
         }
         for offer in offers {
             all.entry(offer.node).or_insert_with(unused).ghosts.push(offer.ghost);
         }
-        if !matches!(clocks, Clocks::Free { .. }) {
-            return self.follow_twins(&all, 1, &[]);
+        all
+    }
+
+    /// Follows every sequence of the search's steps that a single node can take, with twins.
+    fn test_rebase(&self) -> Result<(), String> {
+        let all = self.uses();
+        if !matches!(self.protocol.clocks(), Clocks::Free { .. }) {
+            return self.follow_twins(&all, 1, &[], None);
         }
-        let most = *self
-            .audit
-            .waits
-            .get_or_init(|| (WAITS_AFFORDED / (steps.len() + 1)).clamp(32, 256) as u64);
+        let steps: usize = all.values().map(|it| it.steps.len()).sum();
+        let most =
+            *self.audit.waits.get_or_init(|| (WAITS_AFFORDED / (steps + 1)).clamp(32, 256) as u64);
         let waits: Vec<_> = (1..=most).chain((most.ilog2() + 1..=30).map(|it| 1 << it)).collect();
-        self.follow_twins(&all, 1, &waits)?;
-        AGES.iter().try_for_each(|&tick| self.follow_twins(&all, tick, &[]))
+        self.follow_twins(&all, 1, &waits, None)?;
+        AGES.iter().try_for_each(|&tick| self.follow_twins(&all, tick, &[], None))
+    }
+
+    /// Returns the twins of each state of a node that holds a time. If `has_steps`, also returns those of each step.
+    pub(super) fn pasts(&self, has_steps: bool) -> Result<Pasts<P>, String> {
+        let (all, mut pasts) = (self.uses(), Pasts::default());
+        let mut record = |key: [u32; 2], twins: [&Twins<P>; 2]| {
+            let is_wanted = has_steps || std::ptr::eq(twins[0], twins[1]);
+            if is_wanted && twins.iter().all(|it| !it.has_halted) {
+                let plain = [0, 1].map(|at| twins[at].plain_node(self.node(key[at])));
+                // A crash restarts the clock, so that times before and after it have no common origin.
+                if plain[0].now() <= plain[1].now()
+                    && (0..2).any(|at| plain[at].machine != twins[at].rebased)
+                {
+                    pasts.entry(key).or_default().push(plain);
+                }
+            }
+        };
+        let is_free = matches!(self.protocol.clocks(), Clocks::Free { .. });
+        for tick in [1].into_iter().chain(AGES.into_iter().filter(|_| is_free)) {
+            self.follow_twins(&all, tick, &[], Some(&mut record))?;
+        }
+        Ok(pasts)
     }
 
     /// Explores the pairs of a node's state and its twin that is not rebased, with ticks of the length `tick`. The first
-    /// pair of each state also takes its steps after each of the `waits`.
+    /// pair of each state also takes its steps after each of the `waits`. With `record`, the twins keep their whole past.
     fn follow_twins(
         &self,
         all: &BTreeMap<u32, Uses<P>>,
         tick: u64,
         waits: &[u64],
+        mut record: Option<Record<'_, P>>,
     ) -> Result<(), String> {
         let protocol = &self.protocol;
         let numbers: FxHashMap<_, _> = all.keys().map(|&it| (self.node(it), it)).collect();
@@ -336,9 +376,14 @@ impl<P: Protocol> World<P> {
             };
             let node = self.node(number);
             twins.adopt(node);
+            let whole = (record.is_some() && !twins.has_halted).then(|| twins.clone());
             twins.forget_before(Tick(HORIZON * tick), IoNumber(HORIZON));
             if !seen.insert((number, twins.clone())) {
                 continue;
+            }
+            let twins = whole.unwrap_or(twins);
+            if let Some(record) = &mut record {
+                record([number; 2], [&twins; 2]);
             }
             let Some(uses) = all.get(&number) else {
                 // The search has taken the steps of another member of this state's class instead.
@@ -351,7 +396,7 @@ impl<P: Protocol> World<P> {
                 continue;
             };
             let waits = if visited.insert(number) { waits } else { &[] };
-            for &ghost in &uses.ghosts {
+            for &ghost in uses.ghosts.iter().filter(|_| record.is_none()) {
                 twins.compare_requests(protocol, self.ghosts.get(ghost), node, waits)?;
             }
             for &wait in waits.iter().chain((tick > 1).then_some(&tick)) {
@@ -375,6 +420,9 @@ impl<P: Protocol> World<P> {
             {
                 let mut next = twins.clone();
                 next.follow(protocol, node.after_noting(protocol, event, *fsync).2)?;
+                if let Some(record) = &mut record {
+                    record([number, *after], [&twins, &next]);
+                }
                 open.push((*after, next));
             }
         }

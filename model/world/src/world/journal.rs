@@ -99,9 +99,11 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// The first word of an entry that assigns no id: a step that was computed, and the flags of the audit.
+/// The first word of an entry that assigns no id: a step that was computed, the flags of the audit, and a state whose
+/// properties were evaluated.
 const SEEN: u32 = 14;
 const FLAGS: u32 = 15;
+const JUDGED: u32 = 16;
 
 fn put_entry(entries: &mut Vec<u8>, words: &[u32]) {
     put_number(entries, u32::try_from(words.len()).expect("a bundle is short"));
@@ -167,6 +169,9 @@ impl<P: Protocol> World<P> {
         {
             put_entry(&mut bytes, &[SEEN, node, action, ghost, at_once.into()]);
         }
+        for words in self.subjects.iter() {
+            put_entry(&mut bytes, &[&[JUDGED], &words[..]].concat());
+        }
         let [forgot, full] = [&self.audit.has_forgotten, &self.audit.has_full_link]
             .map(|it| it.load(Ordering::Relaxed).into());
         let doubt = self.audit.doubt.get().into_iter().flat_map(|it| it.chars().map(u32::from));
@@ -185,6 +190,9 @@ impl<P: Protocol> World<P> {
             [SEEN, node, action, ghost, at_once] => {
                 let cause = Cause { node, action, ghost, at_once: at_once != 0 };
                 self.work_out(cause).map(|_| _ = self.outcome(cause))
+            }
+            [JUDGED, ref words @ ..] => {
+                self.recorded(words).map(|_| _ = self.subjects.insert(words.into()))
             }
             [FLAGS, forgot, full, ref doubt @ ..] => {
                 self.audit.has_forgotten.fetch_or(forgot != 0, Ordering::Relaxed);

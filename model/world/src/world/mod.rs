@@ -32,6 +32,7 @@ mod journal;
 mod memo;
 mod network;
 mod ordered;
+pub(crate) mod past;
 pub(crate) mod reduce;
 mod step;
 mod untabled;
@@ -199,6 +200,8 @@ pub struct World<P: Protocol> {
     pub(crate) audit: Arc<Audit>,
     /// The node states and histories for which a node's own actions were listed, if the audit needs them.
     offers: DashSet<Cause, FxBuildHasher>,
+    /// The states and steps on which properties were evaluated, if the [test of past times](past) needs them.
+    subjects: DashSet<Box<[u32]>, FxBuildHasher>,
     /// The state in which all runs begin instead of the first one, and the steps that lead to it.
     pub(crate) beginning: Option<(State, Vec<Step>)>,
     /// Whether the time steps include every [`Action::Drift`].
@@ -273,6 +276,7 @@ impl<P: Protocol> World<P> {
             extras: protocol.extras(),
             audit: Arc::default(),
             offers: DashSet::default(),
+            subjects: DashSet::default(),
             beginning: None,
             has_all_rates: protocol.ticks_together(),
             protocol,

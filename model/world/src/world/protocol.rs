@@ -587,6 +587,17 @@ impl<P: Protocol> Snapshot<'_, P> {
         self.node(id).has_stopped()
     }
 
+    /// Returns the time on the clock of node `id`, with which to compare that node's deadlines.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such node.
+    #[must_use]
+    #[track_caller]
+    pub fn now(&self, id: u8) -> u64 {
+        self.node(id).now().0
+    }
+
     /// Returns node `id`. If there is no such node, the panic points to the caller's location in
     /// the user's property.
     #[track_caller]

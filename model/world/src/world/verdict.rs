@@ -54,6 +54,9 @@ impl<P: Protocol> World<P> {
     pub(super) fn judge(&self, part: Part, subject: &Subject) -> u32 {
         let verdict = self.evaluate(part, subject);
         self.test_properties(part, subject, verdict);
+        if part == Part::OfNodes {
+            self.note_subjects(&[*subject]);
+        }
         verdict
     }
 

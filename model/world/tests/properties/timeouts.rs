@@ -4,6 +4,7 @@
 use crate::verdict;
 use ringleader_engine::check::{Listed, Options, Verdict};
 use ringleader_engine::search::panics::WRONG_SETUP;
+use ringleader_world::protocol::Snapshot;
 use ringleader_world::{Cluster, Context, Process, WorldSpec};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,6 +96,122 @@ fn a_timeout_that_rebasing_hides_is_undecided() {
 fn a_rule_that_compares_past_times_is_undecided_without_random_runs() {
     let spec = alarm(Rule::Apart, 0).always("QUIET", |_, it| !it.process(0).has_rung);
     assert!(verdict(&spec.audit_walks(0), None).starts_with("undecided: `rebase`"));
+}
+
+/// Node 0 stores `first`, and later the last node stores `second` and then begins a lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Diary {
+    steps: u8,
+    first: u64,
+    second: u64,
+    lease: u64,
+}
+
+impl Process for Diary {
+    /// How far in the future the stored times lie, and the length of the lease.
+    type Config = (u64, u64);
+    type Message = ();
+    type Action = ();
+    type Durable = ();
+
+    fn start((): (), _: &mut Context<Self>) -> Self {
+        Self::default()
+    }
+
+    fn actions(&self, node: &Context<Self>) -> Vec<()> {
+        let is_last = node.id() + 1 == node.nodes();
+        vec![
+            ();
+            usize::from(self.steps == 0 && node.id() == 0 || is_last && matches!(self.steps, 1..=3))
+        ]
+    }
+
+    fn act(&mut self, (): (), node: &mut Context<Self>) {
+        let (ahead, lease) = *node.config();
+        match self.steps {
+            0 => {
+                self.first = node.now() + ahead;
+                node.broadcast(&());
+            }
+            1 => self.second = node.now() + ahead,
+            2 if lease > 0 => self.lease = node.now() + lease,
+            _ if self.steps == 3 && node.now() < self.second => return,
+            _ => {}
+        }
+        self.steps += 1;
+    }
+
+    fn receive(&mut self, _: u8, (): (), _: &mut Context<Self>) {
+        self.steps = self.steps.max(1);
+    }
+
+    fn rebase(&mut self, elapsed: u64) {
+        for time in [&mut self.first, &mut self.second, &mut self.lease] {
+            *time = time.saturating_sub(elapsed);
+        }
+    }
+}
+
+type Seen<'s> = Snapshot<'s, Cluster<Diary>>;
+/// A condition of the first time, the last node and that node's clock.
+type Claim = fn(u64, &Diary, u64) -> bool;
+
+/// Returns the verdicts on a claim about the end of a diary, as each kind of property.
+fn verdicts_on(nodes: u8, config: (u64, u64), claim: Claim) -> [String; 4] {
+    let spec = || Cluster::<Diary>::new(nodes, config).clocks(1).spec("diary", "").audit_walks(0);
+    let is_over = move |it: &Seen<'_>| it.process(nodes - 1).steps == 4;
+    let holds = move |it: &Seen<'_>| {
+        !is_over(it) || claim(it.process(0).first, it.process(nodes - 1), it.now(nodes - 1))
+    };
+    [
+        spec().always("P", move |_, it| holds(it)),
+        spec().always_step("P", move |_, _, it| holds(it)),
+        spec().eventually_always("P", move |_, it| holds(it)),
+        spec().deadlock_free(move |_, it| holds(it)),
+    ]
+    .map(|it| verdict(&it, None))
+}
+
+#[test]
+fn a_property_that_compares_past_times_is_undecided() {
+    let claims: [Claim; 6] = [
+        |first, it, _| it.second <= first + 2,
+        |first, it, _| it.second <= first,
+        |first, it, _| !(4..=1_000).contains(&it.second.abs_diff(first)),
+        |first, it, now| it.lease <= now || it.second <= first + 2,
+        |first, it, _| it.lease == 0 || it.second <= first + 2,
+        |_, it, now| now <= it.second + 5_000,
+    ];
+    for (nodes, ahead) in [(1, 0), (1, 1), (2, 0), (2, 1)] {
+        for (number, claim) in claims.into_iter().enumerate() {
+            // A run ends only after the lease, so a claim about the lease says nothing about deadlocks.
+            let (lease, kinds) = if matches!(number, 3 | 4) { (2, 3) } else { (0, 4) };
+            for found in &verdicts_on(nodes, (ahead, lease), claim)[..kinds] {
+                let is_right = found.starts_with("undecided: `rebase` hides past times");
+                assert!(is_right, "claim {number} on {nodes} nodes, {ahead} ahead: {found}");
+            }
+        }
+    }
+    for found in verdicts_on(1, (0, 2), |first, it, _| it.lease > 0 || it.second <= first + 2) {
+        assert!(
+            found.starts_with("undecided: `rebase` hides the times `first` and `second`"),
+            "{found}"
+        );
+    }
+}
+
+#[test]
+fn a_property_may_compare_deadlines_with_the_clock_or_with_0() {
+    let claims: [Claim; 3] = [
+        |_, it, now| it.second <= now && it.lease <= now + 2,
+        |first, it, _| first == 0 && it.second == 0,
+        |_, it, _| it.lease > 0 || it.second == 0,
+    ];
+    for nodes in [1, 2] {
+        for claim in claims {
+            assert_eq!(verdicts_on(nodes, (1, 2), claim), ["holds"; 4]);
+        }
+    }
 }
 
 #[test]
