@@ -12,7 +12,7 @@ use lsm_tree::file::TABLES_FOLDER;
 use lsm_tree::{AbstractTree, Table};
 
 use super::traffic::Origin;
-use super::{LATEST, LEVEL_0_RUNS, Lsm, convert, files, locked};
+use super::{LAST_LEVEL, LATEST, LEVEL_0_RUNS, Lsm, convert, files, locked};
 use crate::store::backend::{Shape, stored_range};
 use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
@@ -37,6 +37,26 @@ fn level_0_threshold(shape: Shape, room_bytes: u64, table_bytes: u64) -> u8 {
     let is_large = shape.disk_bytes > 2 * shape.level_0_bytes;
     let has_room = room_bytes >= 4 * u64::from(LEVEL_0_PATIENT_RUNS) * table_bytes;
     if is_large && has_room { LEVEL_0_PATIENT_RUNS } else { LEVEL_0_RUNS }
+}
+
+/// The most by which the last level may be larger than the one above it. `lsm-tree` finds no
+/// compaction at all if each table overlaps more than 50 tables of the next level.
+const LAST_RATIO_MAX: u64 = 20;
+
+/// Returns the ratios between the target sizes of successive levels, for a tree that uses `levels`
+/// levels below level 0. The first of them has a target of `first_bytes`.
+///
+/// To compact a level, `lsm-tree` walks every window of its tables, under a lock that flushes need.
+/// That takes cubic time, so the levels stop growing after the third, at 800 tables. The last level
+/// is never compacted, and takes the rest. Only beyond 16,000 tables, or a terabyte, do the others
+/// have to grow with it.
+#[expect(clippy::cast_precision_loss, reason = "the ratios need not be exact")]
+fn level_ratios(levels: u8, first_bytes: u64, last_bytes: u64) -> Vec<f32> {
+    let needed = (last_bytes / LAST_RATIO_MAX) as f32 / (10 * first_bytes) as f32;
+    let mut ratios = vec![10.0, needed.max(10.0)];
+    ratios.resize(usize::from(levels.max(4)) - 2, 1.0);
+    ratios.push(f32::INFINITY);
+    ratios
 }
 
 /// The state of the disk and the tree when a compaction ran out of space.
@@ -80,11 +100,13 @@ impl Lsm {
     /// Does the next leveled compaction, if one is due and there may be room for it.
     pub(super) fn compact_levels(&self, is_urgent: bool) -> Result<()> {
         let spare_bytes = if is_urgent { self.urgent_spare_bytes() } else { self.spare_bytes };
-        let (shape, level_0_bytes, is_premature) = {
+        let (shape, level_0_bytes, is_premature, levels, last_bytes) = {
             let version = self.version();
             let (tables, bytes) = (version.level(0).count(), version.level_bytes(0));
             let is_early = (LEVEL_0_RUNS.into()..LEVEL_0_SMALL_RUNS).contains(&tables);
-            (version.shape, bytes, is_early && bytes < self.table_bytes)
+            let first = version.levels.iter().copied().find(|&it| it > 0).unwrap_or(LAST_LEVEL);
+            let (levels, last_bytes) = (LAST_LEVEL + 1 - first, version.level_bytes(LAST_LEVEL));
+            (version.shape, bytes, is_early && bytes < self.table_bytes, levels, last_bytes)
         };
         let (disk_bytes, level_0_runs) = (shape.disk_bytes, shape.level_0_runs);
         let free_bytes = self.free_bytes()?;
@@ -105,11 +127,10 @@ impl Lsm {
         if is_premature {
             return Ok(());
         }
-        let leveled = Leveled::default().with_l0_threshold(level_0_threshold(
-            shape,
-            now.room_bytes,
-            self.table_bytes,
-        ));
+        let threshold = level_0_threshold(shape, now.room_bytes, self.table_bytes);
+        let ratios = level_ratios(levels, u64::from(threshold) * self.table_bytes, last_bytes);
+        let leveled =
+            Leveled::default().with_l0_threshold(threshold).with_level_ratio_policy(ratios);
         let leveled = Arc::new(leveled.with_table_target_size(self.table_bytes));
         if self.unless_full(self.run(leveled, spare_bytes))?.is_none() {
             // The compaction did not fit. Deletions are still being flushed, so bound the number of
@@ -221,6 +242,21 @@ mod tests {
     fn compaction_writes_each_byte_of_a_large_tree_about_twice() {
         let amplification = amplification();
         assert!((1.0..2.5).contains(&amplification), "{amplification}");
+    }
+
+    #[test]
+    fn no_level_that_is_compacted_exceeds_800_tables_or_a_twentieth_of_the_last() {
+        let targets = |levels, last_tables| {
+            let mut tables = 8.0;
+            let sizes = level_ratios(levels, 8, last_tables).into_iter().map(|ratio| {
+                tables *= ratio;
+                tables
+            });
+            sizes.collect::<Vec<f32>>()
+        };
+        assert_eq!(targets(1, 5), [80.0, 800.0, f32::INFINITY]);
+        assert_eq!(targets(4, 16_000), [80.0, 800.0, f32::INFINITY]);
+        assert_eq!(targets(6, 32_000), [80.0, 1_600.0, 1_600.0, 1_600.0, f32::INFINITY]);
     }
 
     #[test]
