@@ -125,6 +125,8 @@ impl Admission {
                         "two refills of a lease overlap"
                     );
                     slot.lease.borrow_mut().receive(this.now(), &grant);
+                    // A grant with a wrong serial leaves the `Ask` pending, and no other follows.
+                    slot.lease.borrow_mut().give_up(this.now());
                     // Report any debt that arose during the call now, instead of waiting for the
                     // next request.
                     this.settle(&slot, 0, 0);

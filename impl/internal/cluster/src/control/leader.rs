@@ -357,7 +357,9 @@ impl PlannerState {
                 let mark = || self.history.mark(self.committed.get());
                 self.change(advance, |()| mark().map_or(Response::Unknown, Response::Vouched)).await
             }
-            Request::EndEra(era) if era >= self.history.era() => self.begin_era(era.next()),
+            Request::EndEra(era) if era >= self.history.era() && era.next().is_possible() => {
+                self.begin_era(era.next())
+            }
             Request::EndEra(_) => Response::Done,
             Request::Marked(..) | Request::Unused => Response::Unknown,
         }

@@ -38,6 +38,9 @@ const POSITION_BITS: u32 = 40;
 pub struct Era(pub u64);
 
 impl Era {
+    /// The highest era whose positions fit in 64 bits.
+    const LAST: Self = Self(u64::MAX >> POSITION_BITS);
+
     /// The era to which a revision, a sequence number or the number of a series belongs.
     #[must_use]
     pub const fn of(position: u64) -> Self {
@@ -50,11 +53,17 @@ impl Era {
         Self(self.0.saturating_add(1))
     }
 
+    /// Whether a cluster can begin this era. Only a damaged mark or message names a later one.
+    #[must_use]
+    pub const fn is_possible(self) -> bool {
+        self.0 <= Self::LAST.0
+    }
+
     /// Returns the position that is below all positions of this era, and above all positions of
-    /// earlier eras.
+    /// earlier eras. An impossible era counts as the last one, so that its positions can grow.
     #[must_use]
     pub const fn floor(self) -> u64 {
-        self.0.saturating_mul(1 << POSITION_BITS)
+        (if self.is_possible() { self.0 } else { Self::LAST.0 }) << POSITION_BITS
     }
 
     /// Returns the lowest partition id of this era. These ids use a decimal scale, because
@@ -120,7 +129,8 @@ impl History {
     /// was rolled back, returns the era that must begin.
     #[must_use]
     pub fn judge(&self, revision: u64, mark: Mark) -> Option<Era> {
-        (!self.runs.covers(revision, mark)).then(|| self.era().max(mark.era()).next())
+        let next = self.era().max(mark.era()).next();
+        (!self.runs.covers(revision, mark) && next.is_possible()).then_some(next)
     }
 }
 
@@ -140,5 +150,26 @@ impl Acquaintance {
     #[must_use]
     pub fn is_continued_by(self, answer: Self) -> bool {
         self.cluster == answer.cluster && self.mark.era() == answer.mark.era()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_mark_begins_an_era_whose_positions_overflow() {
+        let mut history = History::default();
+        history.begin_run(1, 0, false);
+        let judge = |epoch| {
+            let mut mark = history.mark(0).unwrap();
+            mark.epoch = epoch;
+            history.judge(0, mark)
+        };
+        assert_eq!(
+            [(1 << 24) - 2, (1 << 24) - 1, u64::MAX].map(judge),
+            [Some(Era::LAST), None, None]
+        );
+        assert_eq!(Era(1 << 24).floor(), Era::LAST.floor());
     }
 }
