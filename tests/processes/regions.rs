@@ -122,6 +122,41 @@ fn a_replica_is_added_cut_off_evacuated_and_removed() {
 
 #[test]
 #[ignore = "slow"]
+fn a_deleted_replica_ends_once_two_lost_regions_are_removed() {
+    let names = ["east", "west", "north"];
+    let all = names.map(|name| {
+        Cluster::new(
+            1,
+            &format!("region = '{name}'\nregions = []\nreplication_secret_file = 'secret'"),
+        )
+    });
+    let listed: Vec<_> = names
+        .iter()
+        .zip(&all)
+        .map(|(name, it)| format!("{name}=http://{}", it.endpoint(0)))
+        .collect();
+    let [east, _west, north] = all.each_ref().map(|region| {
+        region.edit(0, "[]", &format!("{listed:?}"));
+        fs::write(region.path("secret"), "s".repeat(32)).unwrap();
+        region.enroll(0, &[])
+    });
+    let change = |action: &str, region| json!({"TableName": "songs", "ReplicaUpdates": [{action: {"RegionName": region}}]});
+    replicate_songs(&all[0]);
+    all[0].call(0, "UpdateTable", &change("Create", "north"));
+    let described = || all[1].ask(0, "DescribeTable", &table());
+    let active = |it: Value| it.to_string().matches(r#""ReplicaStatus":"ACTIVE""#).count();
+    until(|| described().map(active) == Ok(2));
+    drop((east, north));
+    all[1].call(0, "PutItem", &song("late"));
+    all[1].call(0, "DeleteTable", &table());
+    for lost in ["east", "north"] {
+        all[1].ask(0, "UpdateTable", &change("Delete", lost)).unwrap();
+    }
+    until(|| described().is_err_and(|it| it.contains("ResourceNotFound")));
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_node_that_was_paused_during_an_evacuation_serves_no_client() {
     let ([east, _west], nodes) = start_with_three();
     let get = json!({"TableName": "songs", "Key": {"id": {"S": "old"}}});

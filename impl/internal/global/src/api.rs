@@ -4,16 +4,16 @@
 
 use super::clients::{Consent, SILENT_REGION_MAX};
 use super::history::is_of_earlier_release;
-use super::messages::Request;
+use super::messages::{Request, Response};
 use super::{Asker, Global, Petition, Purpose, invalid, unavailable};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use ringleader_api::answer::encode_changed_table;
 use ringleader_api::replicas::ReplicaUpdates;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_cluster::clock::unix_ms;
 use ringleader_cluster::router::Consistency;
 use ringleader_item::{Refusal, SecurityChange, TableChange, TableDetails, TableName, TableStatus};
-use ringleader_protocols::global::{MemberId, Removal, State, View};
+use ringleader_protocols::global::{Member, MemberId, Removal, State, View};
 use ringleader_table::global::{Replica, Step};
 use ringleader_table::partition::Schema;
 use std::time::Duration;
@@ -48,6 +48,9 @@ impl Global {
         let mut changes = Vec::new();
         for (region, is_created) in &updates.regions {
             let purpose = self.purpose(&table, region, *is_created)?;
+            if let Purpose::Delete(member) = purpose {
+                Box::pin(self.check_referral(&table, member)).await?;
+            }
             let petition =
                 Petition { asker: asker.clone(), table: name.clone(), purpose, is_final: false };
             let consent = self.petition(region, petition.clone()).await?;
@@ -149,16 +152,32 @@ impl Global {
             (None, false) => Err(invalid(
                 "Replica specified in the Replica Update or Replica Delete action of the request was not found.",
             )),
-            (Some((member, _)), false)
-                if view_of(table).is_some_and(|it| it.may_end_before(member)) =>
-            {
-                let message =
-                    "This replica is being deleted; send the request to a region that stays";
-                Err(ApiError::new(ErrorKind::ResourceInUse, message))
-            }
             (Some((member, _)), false) => Ok(Purpose::Delete(member)),
             (None, true) => Ok(Purpose::Create),
         }
+    }
+
+    /// Refuses the removal of `member` if this replica is leaving, and another one can take the
+    /// request. A region counts only if it answers that its replica is active.
+    async fn check_referral(&self, table: &TableDetails, member: MemberId) -> Result<(), ApiError> {
+        let Some(known) = &table.options.replication else { return Ok(()) };
+        if known.view.referral(member, |_| true).is_none() {
+            return Ok(());
+        }
+        let ask = async |(id, peer): (MemberId, &Member)| {
+            let replica = Replica { table: table.description().definition.name.clone(), id };
+            let asking = self.call(&peer.region, Request::Exchange(replica, known.clone(), None));
+            let answer = timeout(SILENT_REGION_MAX + 2 * self.links.delay, asking).await;
+            let Ok(Ok(Response::Exchanged(other))) = answer else { return None };
+            (other.view.state(id) == State::Active).then_some(id)
+        };
+        let active = join_all(known.view.staying().filter(|it| it.0 != member).map(ask)).await;
+        let Some(other) = known.view.referral(member, |it| active.contains(&Some(it))) else {
+            return Ok(());
+        };
+        let region = &known.view.members[&other].region;
+        let message = format!("This replica is being deleted; send the request to {region}");
+        Err(ApiError::new(ErrorKind::ResourceInUse, message))
     }
 
     /// Asks a region whether it can hold a replica, and whether it can reach all other regions that

@@ -10,6 +10,9 @@ use stateright::{Model, Property};
 
 const REGIONS: [usize; 3] = [0, 1, 2];
 const REQUESTS_MAX: u8 = 3;
+
+/// More rounds than the regions need to end their leaving replicas.
+const ROUNDS_MAX: usize = 8;
 const GUARDS: [Guard; 3] = [Guard::None, Guard::Policy, Guard::Protection];
 
 pub(super) fn spec() -> Spec {
@@ -21,6 +24,8 @@ pub(super) fn spec() -> Spec {
         .trigger("GLOBAL-21", |_, world| world.regions[0].table == Table::Deleted)
         .always("GLOBAL-22", |_, world| world.obeys_the_guard())
         .trigger("GLOBAL-22", move |_, world| world.guard > 0 && is_deleted(world))
+        .always("GLOBAL-23", |_, world| (0..7).all(|lost| world.can_end_without(lost)))
+        .trigger("GLOBAL-23", |_, world| REGIONS.into_iter().any(|it| world.is_leaving(it)))
         .bounds(format!("3 regions, any guard on the first, {REQUESTS_MAX} requests of clients"))
         .build()
 }
@@ -54,6 +59,8 @@ struct World {
     /// The position in [`GUARDS`] of the first region's guard.
     guard: usize,
     requests: u8,
+    /// The regions that are lost for good, as a bit mask. Only the check of `GLOBAL-23` sets it.
+    lost: Option<u8>,
 }
 
 /// What a region does, with the region that it concerns.
@@ -84,6 +91,40 @@ impl World {
         first.table != Table::Deleted || [true, is_asked_here, false][self.guard]
     }
 
+    fn is_lost(&self, region: usize) -> bool {
+        self.lost.is_some_and(|it| it >> region & 1 == 1)
+    }
+
+    fn is_leaving(&self, region: usize) -> bool {
+        let Table::Global(it) = &self.regions[region].table else { return false };
+        it.view.state(id(region)) == State::Leaving && !self.is_lost(region)
+    }
+
+    /// Returns whether every leaving replica ends if the regions in the mask `lost` are lost now,
+    /// and clients keep asking the other regions to remove them.
+    fn can_end_without(&self, lost: u8) -> bool {
+        let mut world = Self { lost: Some(lost), ..self.clone() };
+        for _ in 0..ROUNDS_MAX {
+            if !REGIONS.into_iter().any(|it| world.is_leaving(it)) {
+                return true;
+            }
+            for at in REGIONS.into_iter().filter(|it| lost >> it & 1 == 0) {
+                for other in REGIONS {
+                    let is_lost = world.is_lost(other);
+                    let actions = if is_lost {
+                        [Action::Dismiss, Action::GiveUp]
+                    } else {
+                        [Action::Contact, Action::Depart]
+                    };
+                    for action in actions {
+                        world.take((at, action, other));
+                    }
+                }
+            }
+        }
+        false
+    }
+
     fn membership(&mut self, region: usize) -> Option<&mut Membership> {
         let Table::Global(membership) = &mut self.regions[region].table else { return None };
         Some(membership)
@@ -106,6 +147,10 @@ impl World {
         let mut view = self.membership(at)?.view.clone();
         let member = view.peers().find(|it| it.0 == id(peer))?.1.clone();
         let is_sponsor = member.sponsor == id(at);
+        // Any region finishes the invitations of a removed sponsor. The copy may then lack items, so
+        // the other properties must not count it.
+        let is_in_charge =
+            is_sponsor || self.lost.is_some() && view.state(member.sponsor) == State::Removed;
         match self.regions[peer].table {
             Table::Absent if is_sponsor && member.state == State::Invited => {
                 view.own = id(peer);
@@ -113,13 +158,13 @@ impl World {
                 self.regions[peer].table = Table::Global(view.into());
                 return Some(());
             }
-            Table::Absent if !is_sponsor => return None,
+            Table::Absent if !is_in_charge => return None,
             Table::Global(_) => {}
             Table::Absent | Table::Kept | Table::Deleted => {
                 return self.decide(at, |it, guard| it.remove(Removal::Forget(id(peer)), guard));
             }
         }
-        if is_sponsor && member.state == State::Creating {
+        if is_in_charge && member.state == State::Creating {
             view.advance(id(peer), State::Active);
         }
         self.decide(peer, |it, guard| it.merge(&view, guard))?;
@@ -141,6 +186,9 @@ impl World {
         // Ids are random, so no two sponsors choose the same one.
         let is_new =
             self.regions[other].table == Table::Absent && !self.regions.iter().any(is_taken);
+        // Outside the check of `GLOBAL-23`, any region may be silent for the moment.
+        let lost = self.lost;
+        let answers = |it: MemberId| lost.is_some_and(|lost| lost >> it.0 & 1 == 0);
         let membership = self.membership(at)?;
         let is_listed = membership.view.state(id(other)) != State::Removed;
         let removal = match action {
@@ -148,7 +196,9 @@ impl World {
                 return membership.invite(id(other), other.to_string(), 0).ok();
             }
             Action::Contact => return self.contact(at, other),
-            Action::Dismiss if is_listed && !membership.view.may_end_before(id(other)) => {
+            Action::Dismiss
+                if is_listed && membership.view.referral(id(other), answers).is_none() =>
+            {
                 self.regions[at].is_dismissed_here |= at == other;
                 Removal::Dismiss(id(other))
             }

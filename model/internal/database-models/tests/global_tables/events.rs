@@ -112,7 +112,10 @@ impl Scenario {
             Event::Remove(at, other) => {
                 let view = &world.regions[at].replication()?.view;
                 let member = view.peers().map(|it| it.0).find(|it| region_of(*it) == other)?;
-                if view.may_end_before(member) {
+                if view
+                    .referral(member, |it| !world.is_cut[at] && !world.is_cut[region_of(it)])
+                    .is_some()
+                {
                     return None;
                 }
                 history.is_unwanted[other] = true;

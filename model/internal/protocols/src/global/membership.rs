@@ -2,6 +2,7 @@
 //!
 //! * `GLOBAL-21` the last table with all items is deleted only if a client has asked its own region for that.
 //! * `GLOBAL-22` another region's request deletes no active table that has a policy or deletion protection.
+//! * `GLOBAL-23` whichever regions are lost, clients can end every leaving replica by removing them.
 
 use super::{MemberId, State, View};
 use alloc::collections::BTreeSet;

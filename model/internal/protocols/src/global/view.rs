@@ -173,12 +173,22 @@ impl View {
             || self.peers().any(|it| it.1.state == State::Creating)
     }
 
-    /// Returns whether this replica could be deleted before any other replica has learned that
-    /// `member` is to leave. If so, a client's request to remove `member` is refused.
+    /// Returns the replica to which a client must send its request to remove `member`, or `None` if
+    /// this replica accepts the request.
+    ///
+    /// A leaving replica could be deleted before it has finished the removal, so it refers the
+    /// client to one that stays. If none of those `answers`, it accepts, because they may all be
+    /// lost, and it cannot end while it waits for them (`GLOBAL-23`).
     #[must_use]
-    pub fn may_end_before(&self, member: MemberId) -> bool {
-        self.state(self.own) == State::Leaving
-            && self.staying().any(|(id, it)| id != member && it.state == State::Active)
+    pub fn referral(
+        &self,
+        member: MemberId,
+        answers: impl Fn(MemberId) -> bool,
+    ) -> Option<MemberId> {
+        let mut active = self.staying().filter(|it| it.1.state == State::Active).map(|it| it.0);
+        active
+            .find(|it| *it != member && answers(*it))
+            .filter(|_| self.state(self.own) == State::Leaving)
     }
 
     /// The view that this replica shows to others while some of its groups may not know that it is active.
