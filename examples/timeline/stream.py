@@ -1,4 +1,4 @@
-"""Reads a table's stream at least once, from a checkpoint and across shard splits."""
+"""Reads a table's stream at least once, from a checkpoint and from each shard to its children."""
 
 import json
 import os
@@ -26,7 +26,10 @@ class StreamReader:
         """Handles all new records, those of a parent shard before those of its children."""
         visited: set[str] = set()
         while True:
-            shards = [it for it in self._shards() if self.positions.get(it["ShardId"]) != DONE]
+            listed = {it["ShardId"]: it for it in self._shards()}
+            # A shard is no longer listed a day after it has closed.
+            self.positions = {shard: at for shard, at in self.positions.items() if shard in listed}
+            shards = [it for shard, it in listed.items() if self.positions.get(shard) != DONE]
             unfinished = {it["ShardId"] for it in shards}
             ready = {it["ShardId"] for it in shards if it.get("ParentShardId") not in unfinished} - visited
             if not ready:

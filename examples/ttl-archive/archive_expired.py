@@ -63,15 +63,16 @@ class Archiver:
             request["ExclusiveStartShardId"] = page["LastEvaluatedShardId"]
 
     def catch_up(self) -> None:
-        """Reads every shard, each after its parent. A shard that ends has split, so the list is fetched again."""
-        has_split = True
-        while has_split:
+        """Reads every shard, each after its parent. A shard that ends has children, so the list is fetched again."""
+        has_ended = True
+        while has_ended:
             parents = {it["ShardId"]: it.get("ParentShardId") for it in self.shards()}
+            self.positions = {shard: at for shard, at in self.positions.items() if shard in parents}
             unfinished = {it for it in parents if self.positions.get(it) != FINISHED}
             ready = [it for it in unfinished if parents[it] not in unfinished]
             for shard in ready:
                 self.read(shard)
-            has_split = any(self.positions.get(it) == FINISHED for it in ready)
+            has_ended = any(self.positions.get(it) == FINISHED for it in ready)
 
     def read(self, shard: str) -> None:
         start = {"ShardIteratorType": "TRIM_HORIZON"}

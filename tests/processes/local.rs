@@ -255,6 +255,13 @@ fn what_only_dynamodb_local_accepts_gets_a_warning_unless_strict() {
         assert!(created.starts_with("HTTP/1.1 200 ") && !created.contains("CREATING"), "{created}");
         assert!(strict.call(ANN, "CreateTable", table).contains(fault), "{fault}");
     }
+    let raise = r#"{"TableName":"three","GlobalSecondaryIndexUpdates":[{"Update":{"IndexName":"all",
+        "ProvisionedThroughput":{"ReadCapacityUnits":7,"WriteCapacityUnits":7}}}]}"#;
+    strict.call(ANN, "CreateTable", &table("three", "", ["", ""]));
+    assert!(strict.call(ANN, "UpdateTable", raise).contains("ValidationException"));
+    local.call(ANN, "UpdateTable", raise);
+    let described = local.call(ANN, "DescribeTable", r#"{"TableName":"three"}"#);
+    assert!(described.contains(r#""ReadCapacityUnits":7,"#), "{described}");
     let stream = r#"{"TableName":"one","StreamSpecification":{"StreamEnabled":true,"StreamViewType":"KEYS_ONLY"}}"#;
     for (operation, body) in [("UpdateTable", stream), ("DeleteTable", r#"{"TableName":"one"}"#)] {
         let answer = local.call(ANN, operation, body);

@@ -1,6 +1,6 @@
 //! The control plane in real processes: tables split, and nodes join, drain, die and lose their disks.
 
-use crate::cluster::{Cluster, KEYS, Node, SIGNED, eventually};
+use crate::cluster::{Cluster, KEYS, Node, SIGNED, eventually, until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -209,6 +209,32 @@ fn a_wrong_join_is_refused_with_its_cause() {
     ] {
         cluster.expect(&format!("serve --config 1.toml {arguments}"), 2, cause);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_idle_router_counts_the_partitions_that_a_drain_has_moved() {
+    // With one copy, a drain moves every replica of a partition that the router knows of.
+    let mut cluster = Cluster::new(3, &format!("{SETTINGS}\ncopies = 1"));
+    let mut nodes: Vec<_> = (0..3).map(|id| cluster.enroll(id, &[])).collect();
+    let (router, _router) = cluster.start_router(&cluster.peer_address(0));
+    cluster.create_table("songs");
+    for number in 0..ITEMS {
+        cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item(number)}));
+    }
+    for node in [64, 65] {
+        await_replicas(&cluster, 0, node, |count| count >= 2);
+    }
+    let count = || {
+        cluster.call(router, "DescribeTable", &json!({"TableName": "songs"}))["Table"]["ItemCount"]
+            .take()
+    };
+    until(|| count() == ITEMS);
+    for (id, node) in (1..).zip(nodes.drain(1..)) {
+        cluster.expect(&format!("drain --timeout 60 --endpoint {}", cluster.endpoint(id)), 0, "");
+        node.stop();
+    }
+    assert_eq!(count(), ITEMS);
 }
 
 #[test]

@@ -75,7 +75,8 @@ fn of_update(change: &TableChange) -> Value {
     let index = |update: &IndexUpdate| match update {
         IndexUpdate::Create(index) => json!({ "create": { "indexName": index.name.as_str() } }),
         IndexUpdate::Delete(name) => json!({ "delete": { "indexName": name.as_str() } }),
-        IndexUpdate::Update { name, throughput } => {
+        IndexUpdate::Update { name, throughput }
+        | IndexUpdate::UpdateInAnyMode { name, throughput } => {
             json!({ "update": { "indexName": name.as_str(), "provisionedThroughput": units(*throughput) } })
         }
     };

@@ -127,7 +127,9 @@ impl Statement {
         let scope =
             Scope { context: question.context, budget: question.budget, effect: self.effect };
         let Listed { is_negated, entries } = &self.resources;
-        if entries.iter().any(|it| it.matches(question.resource, scope)) == *is_negated {
+        let lists = |arn: &str| entries.iter().any(|it| it.matches(arn, scope));
+        let alias = || ringleader_api::streams::arn_alias(question.resource);
+        if (lists(question.resource) || alias().is_some_and(|it| lists(&it))) == *is_negated {
             return Err(Mismatch::Resource);
         }
         let failed = self.conditions.iter().find(|it| !it.holds(scope));

@@ -42,7 +42,8 @@ impl Admission {
         let update = &change.update;
         let indexes = update.indexes.iter().filter_map(|index| match index {
             IndexUpdate::Create(index) => index.throughput,
-            IndexUpdate::Update { throughput, .. } => Some(*throughput),
+            IndexUpdate::Update { throughput, .. }
+            | IndexUpdate::UpdateInAnyMode { throughput, .. } => Some(*throughput),
             IndexUpdate::Delete(_) => None,
         });
         let own = update.billing.and_then(BillingMode::throughput);

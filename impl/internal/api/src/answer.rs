@@ -3,6 +3,8 @@
 mod account;
 mod table;
 
+pub use table::UNKNOWN_COUNT;
+
 use crate::output::{
     Members, push_attributes, push_item, push_list, push_object, push_stored, push_text,
 };

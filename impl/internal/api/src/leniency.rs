@@ -2,7 +2,9 @@
 //! stands in for it.
 
 use crate::ApiError;
-use ringleader_item::{TableDetails, TableStatus};
+use ringleader_item::{
+    IndexUpdate, Refusal, TableChange, TableChangeError, TableDetails, TableStatus,
+};
 use std::borrow::Cow;
 use std::sync::OnceLock;
 
@@ -20,6 +22,22 @@ pub(crate) fn refuse_unless_local(error: ApiError) -> Result<(), ApiError> {
     let Some(warn) = WARN.get() else { return Err(error) };
     warn(&error);
     Ok(())
+}
+
+/// Returns the change to make instead of one that a table has refused with `error`, if this process
+/// imitates `DynamoDB` Local and that would accept it. Local keeps a throughput for the index of an
+/// on-demand table.
+#[must_use]
+pub fn instead_of(change: &TableChange, error: &ApiError) -> Option<TableChange> {
+    let (warn, mut change, mut is_cause) = (WARN.get()?, change.clone(), false);
+    for update in &mut change.update.indexes {
+        if let IndexUpdate::Update { name, throughput } = update.clone() {
+            let refusal = Refusal::Change(TableChangeError::IndexThroughputOnDemand(name.clone()));
+            is_cause |= ApiError::from(refusal).message() == error.message();
+            *update = IndexUpdate::UpdateInAnyMode { name, throughput };
+        }
+    }
+    is_cause.then_some(change).inspect(|_| warn(error))
 }
 
 /// Returns a table as responses show it. When imitating `DynamoDB` Local, a table is always

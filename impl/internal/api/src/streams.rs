@@ -3,14 +3,18 @@
 //! | module | holds |
 //! |---|---|
 //! | `names` | resource names, labels, shard ids, sequence numbers and iterators as text |
+//! | `arn` | the region in the resource name of a stream |
 //! | `request` | the inputs |
 //! | `answer` | the outputs |
 
 mod answer;
+mod arn;
 mod names;
 mod request;
 
 pub use answer::{encode_iterator, encode_records, encode_stream, encode_streams};
+pub(crate) use arn::shown_arn;
+pub use arn::{arn_alias, marked, region_alias};
 pub(crate) use names::label_text;
 pub use names::{SequenceNumber, ShardIterator, StreamName};
 pub(crate) use request::translate;

@@ -52,10 +52,15 @@ impl Address {
     /// `own`.
     pub(super) fn of(
         call: &Call,
-        named: Named,
+        mut named: Named,
         signed_for: Option<String>,
         own: &str,
     ) -> Option<Self> {
+        let alias = ringleader_api::streams::region_alias(own);
+        for region in named.regions.iter_mut().filter(|it| alias == Some(it.as_str())) {
+            own.clone_into(region);
+        }
+        named.regions.dedup();
         named.regions.iter().chain(&signed_for).any(|it| it != own).then(|| {
             let operation = call.operation();
             let has_items = matches!(call, Call::Statements(_))

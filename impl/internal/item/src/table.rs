@@ -253,6 +253,14 @@ pub enum IndexUpdate {
     },
     /// Deletes an index.
     Delete(IndexName),
+    /// Like `Update`, but also for an on-demand table, as in `DynamoDB` Local. Requires feature
+    /// level 9.
+    UpdateInAnyMode {
+        /// The index's name.
+        name: IndexName,
+        /// Its new throughput.
+        throughput: Throughput,
+    },
 }
 
 /// Lists tables in the order of their names.

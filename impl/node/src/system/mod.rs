@@ -154,6 +154,8 @@ pub enum Limit {
     ArchiveFile,
     /// The number of entries in one page of a list that nodes exchange.
     Page,
+    /// How long a shard of a stream stays open, in milliseconds.
+    ShardLifetime,
 }
 
 thread_local! {

@@ -586,6 +586,7 @@ impl Setup {
             (Limit::BatchPart, random.pick(&[600, usize::MAX])),
             (Limit::Inline, random.pick(&[300, usize::MAX, usize::MAX])),
             (Limit::AppendEntries, random.pick(&[2, usize::MAX, usize::MAX])),
+            (Limit::ShardLifetime, Random::fork(seed, 47).pick(&[900, 3_000, usize::MAX])),
         ];
         let (joiners, has_router) = (random.pick(&[0, 0, 1, 2]), random.below(5) < 2);
         let modes = ["uniform", "burst", "adaptive", "split", "global"];

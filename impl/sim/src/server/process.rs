@@ -223,7 +223,10 @@ impl System for Process {
     }
 
     fn limit(&self, limit: Limit) -> Option<usize> {
-        self.world.setup.limits.get(&limit).copied()
+        // Shards rotate quickly only while clients work, so that the cluster can come to rest.
+        let is_at_rest = self.world.setup.is_scripted || Rc::strong_count(&self.world.at_work) == 1;
+        let applies = !(limit == Limit::ShardLifetime && is_at_rest);
+        self.world.setup.limits.get(&limit).copied().filter(|_| applies)
     }
 
     fn variable(&self, of: TypeId, make: fn() -> Rc<dyn Any>) -> Rc<dyn Any> {

@@ -493,6 +493,7 @@ fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'stat
                 ..
             }) => (if *is_sampled { "entry: sampled counts" } else { "entry: recount" }, false),
             Operation::Partition(_) => ("entry: partition", false),
+            Operation::Changes(changes::Operation::Rotate(..)) => ("entry: rotation", true),
             Operation::Changes(_) => ("entry: index feed", false),
             Operation::TwoPhase(_) => ("entry: two-phase commit", false),
             Operation::Backup(backup::Operation::Seal { .. }) => ("entry: seal", false),

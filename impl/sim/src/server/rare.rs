@@ -38,6 +38,7 @@ const OTHERS: &[&str] = &[
     "entry: index feed",
     "entry: membership",
     "entry: recount",
+    "entry: rotation",
     "entry: sampled counts",
     "entry: two-phase commit",
     "exit: a clone is refused",

@@ -16,19 +16,31 @@ impl Case {
         reply.body
     }
 
-    /// Returns the first record in the only shard of the table `small`, starting from the position
-    /// `start`. Returns null if there is none.
-    pub(super) async fn first_record(&mut self, mut start: Value) -> Value {
+    /// Returns the description of the stream of the table `small`.
+    async fn describe_stream(&mut self) -> Value {
         let streams = self.ask_streams("ListStreams", &json!({ "TableName": "small" })).await;
         let arn = &streams["Streams"][0]["StreamArn"];
-        let stream = self.ask_streams("DescribeStream", &json!({ "StreamArn": arn })).await;
-        start["StreamArn"] = arn.clone();
-        start["ShardId"] = stream["StreamDescription"]["Shards"][0]["ShardId"].clone();
-        let mut request = self.ask_streams("GetShardIterator", &start).await;
-        request["Limit"] = 1.into();
-        let page = self.ask_streams("GetRecords", &request).await;
-        assert!(page["NextShardIterator"].is_string(), "{page}");
-        page["Records"][0]["dynamodb"].clone()
+        self.ask_streams("DescribeStream", &json!({ "StreamArn": arn })).await["StreamDescription"]
+            .take()
+    }
+
+    /// Returns the first record in the shards of the table `small`, starting from the position
+    /// `start`. Returns null if there is none.
+    pub(super) async fn first_record(&mut self, mut start: Value) -> Value {
+        let stream = self.describe_stream().await;
+        start["StreamArn"] = stream["StreamArn"].clone();
+        for shard in stream["Shards"].as_array().unwrap() {
+            start["ShardId"] = shard["ShardId"].clone();
+            let mut request = self.ask_streams("GetShardIterator", &start).await;
+            request["Limit"] = 1.into();
+            let page = self.ask_streams("GetRecords", &request).await;
+            let is_closed = shard["SequenceNumberRange"]["EndingSequenceNumber"].is_string();
+            assert!(is_closed || page["NextShardIterator"].is_string(), "{page}");
+            if let Some(record) = page["Records"].get(0) {
+                return record["dynamodb"].clone();
+            }
+        }
+        Value::Null
     }
 
     /// Asserts that a reader without a checkpoint begins with the item `id`, both on a node and on
@@ -72,6 +84,30 @@ fn only_a_reader_with_a_checkpoint_gets_records_whose_removal_is_overdue() {
         let (kind, number) = ("AFTER_SEQUENCE_NUMBER", &oldest["SequenceNumber"]);
         let checkpoint = json!({ "ShardIteratorType": kind, "SequenceNumber": number });
         assert_eq!(case.first_record(checkpoint).await["Keys"]["id"]["N"], "1");
+    };
+    run_with(&[Role::Router], script, |setup| setup.split_bytes = 1 << 20);
+}
+
+#[test]
+fn an_idle_shard_closes_after_four_hours_and_a_late_consumer_finds_its_child() {
+    let script = |mut case: Case| async move {
+        case.pass(Duration::from_mins(238)).await;
+        let first = case.describe_stream().await["Shards"].take();
+        assert_eq!(first.as_array().unwrap().len(), 1);
+        for (hours, count) in [(1, 2), (23, 3), (2, 2)] {
+            case.pass(Duration::from_hours(hours)).await;
+            let shards = case.describe_stream().await["Shards"].take();
+            assert_eq!(shards.as_array().unwrap().len(), count, "{shards}");
+            assert!(
+                shards
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .any(|it| it["ParentShardId"] == first[0]["ShardId"])
+            );
+        }
+        case.put("small", 2..3).await;
+        case.assert_readers_begin_with(Some("2")).await;
     };
     run_with(&[Role::Router], script, |setup| setup.split_bytes = 1 << 20);
 }

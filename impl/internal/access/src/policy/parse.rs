@@ -6,6 +6,7 @@ use super::condition::Condition;
 use super::json::{Json, Members};
 use super::pattern::Pattern;
 use super::{Effect, Listed, Policy, Principal, Statement};
+use ringleader_api::streams::region_alias;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -74,7 +75,10 @@ impl Policy {
                         .get(at)
                         .is_none_or(|it| fits(it.split('/').next().unwrap_or_default(), own))
                 };
-                let is_known = is(3, region) || other_regions.iter().any(|it| is(3, it));
+                let of_stream = region_alias(region).filter(|_| arn.contains("/stream/"));
+                let is_known = is(3, region)
+                    || of_stream.is_some_and(|it| is(3, it))
+                    || other_regions.iter().any(|it| is(3, it));
                 let is_local = is_known && is(4, account) && (is(5, "table") || is(5, "kv"));
                 if !is_local
                     && parts.get(2) != Some(&"s3")

@@ -48,6 +48,26 @@ fn condition(effect: &str, operator: &str, value: &str) -> Value {
 }
 
 #[test]
+fn a_stream_of_the_default_region_is_denied_under_either_name_of_that_region() {
+    let stream = |region| format!("arn:aws:dynamodb:{region}:000000000000:table/songs/stream/1");
+    for (region, is_denied) in [("local", true), ("ddblocal", true), ("east", false)] {
+        let denial = json!({"Effect": "Deny", "Action": "dynamodb:*", "Resource": stream(region)});
+        let text = json!({"Version": "2012-10-17", "Statement": denial}).to_string();
+        let policy = Policy::parse(&text, Owner::User).unwrap();
+        let question = Question {
+            account: "000000000000",
+            user: Some("ann"),
+            action: Action::named("GetRecords").unwrap(),
+            resource: &stream("local"),
+            context: &Given(None),
+            budget: &Budget::default(),
+        };
+        assert_eq!(policy.effect(&question).is_some(), is_denied, "{region}");
+        assert_eq!(policy.check_place("local", &[].into(), question.account).is_ok(), is_denied);
+    }
+}
+
+#[test]
 fn every_action_is_found_by_its_name() {
     assert!(Action::all().all(|it| Action::named(it.name()) == Some(it)));
 }

@@ -2,7 +2,7 @@
 
 use super::Place;
 use crate::output::{Members, push_list, push_object, push_text};
-use crate::streams::label_text;
+use crate::streams::{label_text, shown_arn};
 use ringleader_item::{
     BillingMode, Capacity, Extent, IndexProjection, KeyAttribute, KeyLayout, Rates, SourceKind,
     TableClass, TableDetails, TableName, TableStatus, Throughput, UpdateTimeToLive,
@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 /// The response to `DescribeLimits`: the throughput that an account and a table may provision.
 /// These limits are not enforced.
 pub(super) const LIMITS: &str = r#"{"AccountMaxReadCapacityUnits":80000,"AccountMaxWriteCapacityUnits":80000,"TableMaxReadCapacityUnits":40000,"TableMaxWriteCapacityUnits":40000}"#;
+
+/// The number of items of a table or an index that could not be counted. A description then leaves
+/// out both that number and the size.
+pub const UNKNOWN_COUNT: u64 = u64::MAX;
 
 pub(super) fn encode(
     member: &str,
@@ -41,8 +45,10 @@ fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_un
         push_definitions(members, table);
         push_schema(members, definition.layout(options, None).expect("a table has a key"));
     }
-    members.number("ItemCount", extent.items);
-    members.number("TableSizeBytes", extent.bytes);
+    if extent.items != UNKNOWN_COUNT {
+        members.number("ItemCount", extent.items);
+        members.number("TableSizeBytes", extent.bytes);
+    }
     let provisioned = definition.billing.throughput();
     push_capacity(members, provisioned, &options.capacity, extent.status, now_unix_ms);
     let is_on_demand = definition.billing == BillingMode::PayPerRequest;
@@ -66,9 +72,8 @@ fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_un
                 members.text("StreamViewType", stream.view.name());
             });
         }
-        let label = label_text(stream.label);
-        members.text("LatestStreamLabel", &label);
-        members.text("LatestStreamArn", &format!("{arn}/stream/{label}"));
+        members.text("LatestStreamLabel", &label_text(stream.label));
+        members.text("LatestStreamArn", &shown_arn(arn, description.id, stream.label));
     }
     if definition.class == TableClass::InfrequentAccess || options.class_is_explicit {
         push_object(members.next("TableClassSummary"), |members| {
@@ -205,8 +210,10 @@ fn push_projection(members: &mut Members<'_>, projection: &IndexProjection) {
 }
 
 fn push_extent(members: &mut Members<'_>, extent: Extent, arn: &str, index: &str) {
-    members.number("IndexSizeBytes", extent.bytes);
-    members.number("ItemCount", extent.items);
+    if extent.items != UNKNOWN_COUNT {
+        members.number("IndexSizeBytes", extent.bytes);
+        members.number("ItemCount", extent.items);
+    }
     members.text("IndexArn", &format!("{arn}/index/{index}"));
 }
 

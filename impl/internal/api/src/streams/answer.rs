@@ -7,6 +7,7 @@ use crate::output::{Members, push_attributes, push_item, push_list, push_object}
 use crate::{ApiError, ErrorKind, Place};
 use ringleader_item::{Cause, ChangeRecord, Item, PackedItem, StreamDetails};
 use ringleader_protocols::changes::{Shard, ShardId};
+use std::collections::BTreeMap;
 
 impl ApiError {
     /// Returns the error for a shard that does not exist in its stream, or no longer does.
@@ -29,24 +30,43 @@ fn body(write: impl FnOnce(&mut Members<'_>)) -> Vec<u8> {
     out.into_bytes()
 }
 
-fn push_name(members: &mut Members<'_>, name: &StreamName, place: &Place) {
-    members.text("StreamArn", &name.arn(place));
+fn arn_of(stream: &StreamDetails, place: &Place) -> String {
+    StreamName::from(stream).arn(stream.table_id, place)
+}
+
+fn push_name(members: &mut Members<'_>, stream: &StreamDetails, place: &Place) {
+    let name = StreamName::from(stream);
+    members.text("StreamArn", &arn_of(stream, place));
     members.text("StreamLabel", &label_text(name.label));
     members.text("TableName", name.table.as_str());
 }
 
 /// Encodes the response to `ListStreams` with the first `limit` of `streams`, which must be sorted.
 #[must_use]
-pub fn encode_streams(streams: &[StreamName], limit: usize, place: &Place) -> Vec<u8> {
+pub fn encode_streams(streams: &[StreamDetails], limit: usize, place: &Place) -> Vec<u8> {
     let (shown, rest) = streams.split_at(limit.min(streams.len()));
     body(|members| {
-        push_list(members.next("Streams"), shown, |out, name| {
-            push_object(out, |members| push_name(members, name, place));
+        push_list(members.next("Streams"), shown, |out, stream| {
+            push_object(out, |members| push_name(members, stream, place));
         });
         if let Some(last) = shown.last().filter(|_| !rest.is_empty()) {
-            members.text("LastEvaluatedStreamArn", &last.arn(place));
+            members.text("LastEvaluatedStreamArn", &arn_of(last, place));
         }
     })
+}
+
+/// Sorts shards as they are listed, and drops those up to `after`. The order is that of the ids,
+/// except that the descendants of a shard that a wrong clock dated ahead are listed right after it.
+fn list_after(shards: &mut Vec<Shard>, after: Option<ShardId>) {
+    shards.sort_unstable_by_key(|shard| shard.start);
+    let mut ranks = BTreeMap::<ShardId, (ShardId, u64)>::new();
+    for shard in &*shards {
+        let parent = shard.parent.and_then(|it| ranks.get(&it));
+        ranks.insert(shard.id, (parent.map_or(shard.id, |it| it.0.max(shard.id)), shard.start));
+    }
+    let place = |id| (ranks.get(&id).copied().unwrap_or((id, u64::MAX)), id);
+    shards.retain(|shard| Some(place(shard.id)) > after.map(place));
+    shards.sort_unstable_by_key(|shard| place(shard.id));
 }
 
 /// Encodes the response to `DescribeStream`, given all shards of the stream in any order.
@@ -58,9 +78,8 @@ pub fn encode_stream(
     page: ShardPage,
     place: &Place,
 ) -> Vec<u8> {
-    shards.retain(|shard| Some(shard.id) > page.after);
+    list_after(&mut shards, page.after);
     shards.retain(|shard| page.children_of.is_none() || shard.parent == page.children_of);
-    shards.sort_unstable_by_key(|shard| shard.id);
     let has_more = shards.len() > page.limit;
     shards.truncate(page.limit);
     let status = match status {
@@ -74,7 +93,7 @@ pub fn encode_stream(
     let roles = roles.chain(schema.sort.iter().map(|sort| (sort, "RANGE")));
     body(|members| {
         push_object(members.next("StreamDescription"), |members| {
-            push_name(members, &details.into(), place);
+            push_name(members, details, place);
             members.text("StreamStatus", status);
             members.text("StreamViewType", details.stream.view.name());
             push_time(members, "CreationRequestDateTime", Some(details.stream.label));
@@ -178,5 +197,28 @@ fn push_record(
             members.text("PrincipalId", "dynamodb.amazonaws.com");
             members.text("Type", "Service");
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_protocols::changes::ChangeLog;
+    use ringleader_protocols::keyspace::range::Token;
+
+    #[test]
+    fn a_parent_with_a_future_date_is_listed_before_its_descendants_on_every_page() {
+        let mut log = ChangeLog::default();
+        let mut first = Shard::open(&mut log, Token(0), 10);
+        let mut ahead = first.rotate(&mut log, 900);
+        log.reset_time(20);
+        let mut child = ahead.rotate(&mut log, 30);
+        let [left, right] = child.split(&mut log, Token(5), 40);
+        let all = [first, ahead, child, left, right];
+        for skipped in 0..=all.len() {
+            let mut shards = all.iter().rev().copied().collect();
+            list_after(&mut shards, all[..skipped].last().map(|it| it.id));
+            assert_eq!(shards, all[skipped..]);
+        }
     }
 }

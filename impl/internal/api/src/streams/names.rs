@@ -1,5 +1,7 @@
 //! The strings by which clients identify streams, shards, records and positions.
 
+use super::arn::shown_arn;
+use crate::security::stream_arn;
 use crate::{ApiError, ErrorKind, Place};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -31,16 +33,16 @@ impl From<&StreamDetails> for StreamName {
 }
 
 impl StreamName {
-    /// Returns the stream's ARN.
+    /// Returns the ARN under which responses show the stream of the table `id`.
     #[must_use]
-    pub(crate) fn arn(&self, place: &Place) -> String {
-        format!("{}/stream/{}", place.table(&self.table), label_text(self.label))
+    pub(crate) fn arn(&self, id: TableId, place: &Place) -> String {
+        shown_arn(&place.table(&self.table), id, self.label)
     }
 
     /// Returns the error for a stream that does not exist, or no longer does.
     #[must_use]
     pub fn not_found(&self, place: &Place) -> ApiError {
-        stream_not_found(&self.arn(place))
+        stream_not_found(&stream_arn(&place.table(&self.table), self.label))
     }
 
     /// Parses a stream's ARN into its account and the stream's name.
@@ -199,7 +201,7 @@ impl ShardIterator {
     /// forms.
     #[must_use]
     pub fn with_arn(self, place: &Place) -> Self {
-        Self { arn: Some(self.stream.arn(place)), ..self }
+        Self { arn: Some(self.stream.arn(self.table_id, place)), ..self }
     }
 
     /// The text that a client gets.

@@ -59,23 +59,13 @@ impl Router {
     }
 
     /// Returns the groups that hold a table or one of its global indexes, each with its partition.
-    /// If nothing was detached, that is only the home group. The walk also fills the cache.
+    /// If nothing was detached, that is only the home group. The walk also fills the cache,
+    /// and so goes on after a group has failed to answer.
     pub async fn partitions(
         &self,
         table: &TableName,
         index: Option<&IndexName>,
     ) -> Result<Vec<(GroupId, PartitionInfo)>, ApiError> {
-        let (all, failure) = self.reachable_partitions(table, index).await;
-        failure.map_or(Ok(all), Err)
-    }
-
-    /// Returns the partitions that can be reached, and the first failure. A group that does not
-    /// answer is left out together with its descendants.
-    pub(crate) async fn reachable_partitions(
-        &self,
-        table: &TableName,
-        index: Option<&IndexName>,
-    ) -> (Vec<(GroupId, PartitionInfo)>, Option<ApiError>) {
         let (mut left, mut all, mut failure) = (vec![self.home(table)], Vec::new(), None);
         while !left.is_empty() {
             let groups = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
@@ -95,7 +85,7 @@ impl Router {
                 }
             }
         }
-        (all, failure)
+        failure.map_or(Ok(all), Err)
     }
 
     /// Describes one group's partition. If `is_strong` is set, asks the leader first, and falls

@@ -1,7 +1,8 @@
-//! A leader's background work on change records: delivering them to global indexes, and trimming
-//! old ones.
+//! A leader's background work on change records: delivering them to global indexes, rotating
+//! the shards of streams, and trimming old records.
 
 use super::streams::read_log;
+use crate::clock::expiry_ms;
 use crate::router::Router;
 use crate::router::encoding::{self, Encoder};
 use ringleader_api::ApiError;
@@ -10,9 +11,10 @@ use ringleader_item::{TableId, TableName};
 use ringleader_node::Outcome;
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::Token;
-use ringleader_system::workers;
+use ringleader_system::{Limit, limit, workers};
 use ringleader_table::changes::{Batch, Delivery, Found, Operation, Read};
 use ringleader_table::request;
+use ringleader_wire::cluster::FeatureLevel;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -28,17 +30,41 @@ const TURN_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The longest pause after a step of a backfill.
 const REST_MAX: Duration = Duration::from_millis(100);
 
+/// How long a shard stays open, as on AWS. Consumers such as Flink rely on a shard being closed
+/// before its first record expires: they take a trimmed checkpoint for the end of the shard.
+const SHARD_LIFETIME_MS: usize = 4 * 3_600_000;
+
+/// How often a leader with an open shard checks whether the feature level allows rotations yet.
+const LEVEL_RECHECK_MS: u64 = 10_000;
+
 /// A lock that lets only one partition of a node backfill at a time. A client request then waits
 /// behind one backfill step, rather than behind one step of every partition.
 pub(super) type BackfillTurn = Rc<Mutex<()>>;
 
 fn trim_time(state: &NodeState) -> Option<u64> {
-    state.tables().trim_time_unix_ms(crate::clock::expiry_ms())
+    state.tables().trim_time_unix_ms(expiry_ms())
+}
+
+/// Returns a group's next rotation of a shard, and when it is due. Rotations go by the expiry time,
+/// so that a doubted time does not get into the id of a shard.
+pub(super) fn next_rotation(router: &Router, state: &NodeState) -> Option<(u64, Operation)> {
+    let lifetime_ms = limit(Limit::ShardLifetime, SHARD_LIFETIME_MS) as u64;
+    let (due_ms, rotation) = state.tables().next_rotation(lifetime_ms)?;
+    let may_rotate = router.node().cluster().identity().level >= FeatureLevel::new(9);
+    Some((if may_rotate { due_ms } else { expiry_ms() + LEVEL_RECHECK_MS }, rotation))
+}
+
+fn due_rotation(router: &Router, state: &NodeState) -> Option<Operation> {
+    next_rotation(router, state).filter(|it| it.0 <= expiry_ms()).map(|it| it.1)
 }
 
 /// Returns whether [`work`] has something to do in a group.
 pub(super) fn is_due(router: &Router, group: GroupId) -> bool {
-    let look = |state: &NodeState| state.tables().has_index_work() || trim_time(state).is_some();
+    let look = |state: &NodeState| {
+        state.tables().has_index_work()
+            || trim_time(state).is_some()
+            || due_rotation(router, state).is_some()
+    };
     router.node().reader(group).read_eventual(look) == Some(true)
 }
 
@@ -60,11 +86,17 @@ pub(super) async fn work(router: Router, group: GroupId, turn: BackfillTurn) {
     }
 }
 
-/// Trims old records and delivers one batch of records to the indexes. Returns `false` if there was
-/// nothing to do.
+/// Rotates a shard, or else trims old records and delivers one batch of records to the indexes.
+/// Returns `false` if there was nothing to do.
 async fn step(router: &Router, group: GroupId, turn: &BackfillTurn) -> Result<bool, ApiError> {
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = encoder.now_unix_ms();
+    // Rotate first, so that no open shard loses a record after a long outage.
+    if let Some(rotation) =
+        node.reader(group).read_eventual(|it| due_rotation(router, it)).flatten()
+    {
+        return propose(router, encoder.at(expiry_ms()), group, rotation).await.map(|()| true);
+    }
     let trim_time = node.reader(group).read_eventual(trim_time).flatten();
     let trims = trim_time.is_some();
     if let Some(unix_ms) = trim_time {

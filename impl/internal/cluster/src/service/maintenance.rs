@@ -108,7 +108,11 @@ pub async fn run(
                     Box::pin(super::transactions::recovery::run(router.clone(), group)),
                 );
             }
-            let look = |state: &NodeState| state.tables().next_maintenance(now_ms);
+            let look = |state: &NodeState| {
+                let rotation = changes::next_rotation(&router, state).map(|it| it.0);
+                let other = state.tables().next_maintenance(now_ms);
+                other.map(|it| it.into_iter().chain(rotation).min())
+            };
             match node.reader(group).read_eventual(look) {
                 Some(Ok(None)) => continue,
                 Some(Ok(Some(due_ms))) if due_ms > now_ms => {

@@ -137,22 +137,21 @@ impl Service {
     ) -> Result<Vec<u8>, ApiError> {
         let is_first_page = after.is_none();
         let from = after.map(|it| (it.table, it.label + 1)).max(table.clone().map(|it| (it, 0)));
-        let mut names = Vec::new();
+        let mut streams = Vec::new();
         for home in self.router.homes() {
             if table.as_ref().is_none_or(|table| self.router.home(table) == home) {
                 // Ask for one more than the limit, to find out whether there is another page.
-                let streams = self.streams_in(home, from.clone(), limit + 1).await?;
-                names.extend(streams.iter().map(StreamName::from));
+                streams.extend(self.streams_in(home, from.clone(), limit + 1).await?);
             }
         }
         if let Some(table) = &table {
-            names.retain(|name| name.table == *table);
-            if names.is_empty() && is_first_page {
+            streams.retain(|it| it.table == *table);
+            if streams.is_empty() && is_first_page {
                 self.table(table, Consistency::Strong).await.map_err(ApiError::of_table)?;
             }
         }
-        names.sort_unstable();
-        Ok(encode_streams(&names, limit, &self.place))
+        streams.sort_by_cached_key(|it| StreamName::from(it));
+        Ok(encode_streams(&streams, limit, &self.place))
     }
 
     pub(crate) async fn stream(&self, name: &StreamName) -> Result<StreamDetails, ApiError> {

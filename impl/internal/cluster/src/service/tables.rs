@@ -4,7 +4,10 @@ use super::{Service, fingerprint};
 use crate::clock::unix_ms;
 use crate::router::Consistency;
 use crate::router::encoding::{self, not_understood};
+use ringleader_api::answer::UNKNOWN_COUNT;
 use ringleader_api::answer::{encode_changed_table, encode_table};
+use ringleader_api::leniency;
+use ringleader_api::streams::marked;
 use ringleader_api::{ApiAnswer, ApiError, ErrorKind};
 use ringleader_item::{
     BillingMode, IndexName, IndexUpdate, ListTables, Refusal, TableChange, TableChangeError,
@@ -15,6 +18,7 @@ use ringleader_protocols::host::GroupId;
 use ringleader_system::paced_timeout;
 use ringleader_table::partition::PartitionInfo;
 use ringleader_table::request::{self, Found, Operation, Read};
+use ringleader_wire::cluster::FeatureLevel;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -39,7 +43,9 @@ fn table_id(random: u128) -> TableId {
 
 impl Service {
     pub fn new_table_id(&self) -> TableId {
-        table_id(u128::from_le_bytes(self.random.bytes()))
+        let id = table_id(u128::from_le_bytes(self.random.bytes()));
+        // Below this level, some nodes may not know the mark, and would show another ARN.
+        if self.node.cluster().identity().level < FeatureLevel::new(9) { id } else { marked(id) }
     }
 
     /// Creates a table. `invocation` is the id that an SDK sends with every attempt of one call,
@@ -127,8 +133,14 @@ impl Service {
     }
 
     pub async fn update_table(&self, change: &TableChange) -> Result<Vec<u8>, ApiError> {
-        let operation = Operation::UpdateTable(Box::new(change.clone()));
-        let mut table = match self.change(&change.update.table, operation).await {
+        let (name, operation) = (&change.update.table, |it| Operation::UpdateTable(Box::new(it)));
+        let mut changed = self.change(name, operation(change.clone())).await;
+        if let Some(lenient) =
+            changed.as_ref().err().and_then(|it| leniency::instead_of(change, it))
+        {
+            changed = Box::pin(self.change(name, operation(lenient))).await;
+        }
+        let mut table = match changed {
             Ok(table) => table,
             Err(error) => return Err(self.naming_every_index(change, error).await),
         };
@@ -154,7 +166,9 @@ impl Service {
         let Ok(table) = self.table(&update.table, Consistency::Strong).await else { return error };
         let is_given = |index: &IndexName| {
             update.indexes.iter().any(|it| match it {
-                IndexUpdate::Update { name, .. } | IndexUpdate::Delete(name) => name == index,
+                IndexUpdate::Update { name, .. }
+                | IndexUpdate::UpdateInAnyMode { name, .. }
+                | IndexUpdate::Delete(name) => name == index,
                 IndexUpdate::Create(_) => false,
             })
         };
@@ -238,31 +252,39 @@ impl Service {
         Ok(encode_table(&table, &self.place, unix_ms()))
     }
 
-    /// Replaces the home group's counts with the sums over the partitions that answer. Counts are
-    /// advisory, and an unreachable partition must not make the table's definition unavailable.
+    /// Replaces the home group's counts with the sums over the partitions. If a partition does not
+    /// answer, the counts are unknown. That is no error, because the table's definition must stay
+    /// available.
     async fn count_partitions(&self, report: &mut TableReport) {
         let TableReport { description, extent, indexes } = report;
         let name = &description.definition.name;
-        let add = |sum: (u64, u64), (items, bytes): (u64, u64)| (sum.0 + items, sum.1 + bytes);
-        let sum = |all: &[(GroupId, PartitionInfo)]| {
-            all.iter().map(|(_, it)| (it.items, it.bytes)).fold((0, 0), add)
+        // A table or an index that is being deleted is not found.
+        let partitions = async |index| match self.router.partitions(name, index).await {
+            Err(error) if error.kind() == ErrorKind::ResourceNotFound => Some(Vec::new()),
+            all => all.ok(),
         };
-        let (all, _) = self.router.reachable_partitions(name, None).await;
-        if all.iter().all(|(_, it)| it.is_home) {
+        let sum = |all: Option<&Vec<(GroupId, PartitionInfo)>>, local: Option<&IndexName>| {
+            let Some(all) = all else { return (UNKNOWN_COUNT, 0) };
+            let counts = all.iter().filter_map(|(_, it)| match local {
+                Some(index) => it.local_indexes.get(index).copied(),
+                None => Some((it.items, it.bytes)),
+            });
+            counts.fold((0, 0), |sum, (items, bytes)| (sum.0 + items, sum.1 + bytes))
+        };
+        let all = partitions(None).await;
+        if all.as_ref().is_some_and(|all| all.iter().all(|(_, it)| it.is_home)) {
             return;
         }
-        (extent.items, extent.bytes) = sum(&all);
+        (extent.items, extent.bytes) = sum(all.as_ref(), None);
         for index in &description.definition.local_indexes {
-            let counts =
-                all.iter().filter_map(|(_, it)| it.local_indexes.get(&index.name).copied());
             let extent = indexes.entry(index.name.clone()).or_default();
-            (extent.items, extent.bytes) = counts.fold((0, 0), add);
+            (extent.items, extent.bytes) = sum(all.as_ref(), Some(&index.name));
         }
         for index in &description.definition.global_indexes {
             let extent = indexes.entry(index.name.clone()).or_default();
             if extent.status != TableStatus::Deleting {
-                let (all, _) = self.router.reachable_partitions(name, Some(&index.name)).await;
-                (extent.items, extent.bytes) = sum(&all);
+                (extent.items, extent.bytes) =
+                    sum(partitions(Some(&index.name)).await.as_ref(), None);
             }
         }
     }

@@ -319,12 +319,35 @@ fn a_scan_sees_every_item_once_although_the_table_splits_between_its_pages() {
 }
 
 #[test]
+fn a_description_has_no_counts_while_a_partition_is_down() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.fork(0).await;
+        let has_counts = async || {
+            let table = shop.describe().await["Table"].to_string();
+            assert!(table.contains("by-price"), "{table}");
+            ["ItemCount", "TableSizeBytes", "IndexSizeBytes"].map(|it| table.contains(it))
+        };
+        assert_eq!(has_counts().await, [true; 3]);
+        shop.fork_onto(&orders(), u128::MAX / 2, shop.other.node().store().unwrap().id() ^ 1).await;
+        assert_eq!(has_counts().await, [false; 3]);
+    });
+}
+
+#[test]
 fn native_requests_follow_redirects_and_then_hit_the_map() {
     local(async {
         let shop = Shop::start().await;
         shop.split_in_four().await;
         let node = Native::connect(shop.address, Duration::from_secs(20)).await.unwrap();
-        let mut misses = Vec::new();
+        let count_misses = async || {
+            let metrics = get(shop.address, "/metrics").await;
+            let prefix = "ringleader_router_map_misses_total ";
+            metrics.lines().find_map(|it| it.strip_prefix(prefix)).unwrap().parse::<u32>().unwrap()
+        };
+        // The node's background work shares the router, and may have used it during the splits.
+        let (earlier, mut misses) = (count_misses().await, Vec::new());
+        shop.router.forget(&orders());
         for _ in 0..2 {
             for customer in 0..24_u64 {
                 let customer = customer.to_string();
@@ -334,10 +357,7 @@ fn native_requests_follow_redirects_and_then_hit_the_map() {
                 let found = node.get(Get::new(orders(), key)).await;
                 assert!(matches!(&found, Outcome::Ok(Some(found)) if *found == item), "{found:?}");
             }
-            let metrics = get(shop.address, "/metrics").await;
-            let prefix = "ringleader_router_map_misses_total ";
-            let line = metrics.lines().find_map(|line| line.strip_prefix(prefix));
-            misses.push(line.unwrap().parse::<u32>().unwrap());
+            misses.push(count_misses().await - earlier);
         }
         assert!((1..=3).contains(&misses[0]) && misses[0] == misses[1], "{misses:?}");
     });

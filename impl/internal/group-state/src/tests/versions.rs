@@ -166,3 +166,27 @@ fn an_expiry_in_a_global_table_keeps_its_bytes() {
     let due = Found::Maintenance(Some(command.operation));
     assert_eq!(Found::from(v3::Found::from(due.clone())), due);
 }
+
+#[test]
+fn a_rotation_and_a_throughput_in_any_mode_keep_their_encoding() {
+    use ringleader_item::{IndexName, IndexUpdate, Throughput};
+    use ringleader_protocols::{changes::ShardId, keyspace::range::Token};
+    let rotation =
+        ringleader_table::changes::Operation::Rotate(TableId(1), ShardId::new(2, Token(3)));
+    let bytes =
+        [&[6, 0, 0, 0][..], &1_u128.to_le_bytes(), &2_u64.to_le_bytes(), &3_u128.to_le_bytes()];
+    assert_eq!(encode(&rotation).unwrap().as_bytes(), bytes.concat());
+    let (name, throughput) =
+        (IndexName::new("abc").unwrap(), Throughput { read_units: 4, write_units: 5 });
+    let bytes = [
+        &[3, 0, 0, 0][..],
+        &3_u64.to_le_bytes(),
+        b"abc",
+        &4_u64.to_le_bytes(),
+        &5_u64.to_le_bytes(),
+    ];
+    assert_eq!(
+        encode(&IndexUpdate::UpdateInAnyMode { name, throughput }).unwrap().as_bytes(),
+        bytes.concat()
+    );
+}

@@ -97,6 +97,11 @@ impl Implementation<Streams> for Served {
                 let (_, child) = parent.take_fork().ok_or_else(|| format!("{answer:?}"))?;
                 self.partitions.insert(Token(after.0 + 1), open(child));
             }
+            Action::Rotate { shard, clock } => {
+                let shard = id_of(shard);
+                let rotate = Operation::Changes(changes::Operation::Rotate(TABLE, shard));
+                execute(self.owner(shard.first), rotate, clock);
+            }
             Action::Read(id) => {
                 let (shard, position) = (id_of(id), self.positions.get(&id).copied().flatten());
                 let read = changes::Read::Records { table: TABLE, shard, position, limit: 1 };
@@ -144,10 +149,10 @@ impl Implementation<Streams> for Served {
 fn the_tables_follow_every_edge_of_the_stream_model() {
     // The last bounds are those of `stream-order`, and take several times as long as the others.
     let is_large = std::env::var_os("LARGE_MODELS").is_some();
-    let bounds = [(2, 1, 6_078), (1, 2, 4_726), (2, 2, 40_610)];
-    for (writes, splits, edges) in bounds.into_iter().take(2 + usize::from(is_large)) {
-        let tests = Tests::generate(&Streams { writes, splits }, 100_000).unwrap();
-        println!("{writes} writes, {splits} splits: {tests}");
+    let bounds = [(2, 1, 0, 6_078), (1, 2, 0, 4_726), (1, 1, 1, 8_140), (2, 2, 0, 40_610)];
+    for (writes, splits, rotations, edges) in bounds.into_iter().take(3 + usize::from(is_large)) {
+        let tests = Tests::generate(&Streams { writes, splits, rotations }, 100_000).unwrap();
+        println!("{writes} writes, {splits} splits, {rotations} rotations: {tests}");
         tests.run(|_| Served::new()).unwrap_or_else(|mismatch| panic!("{mismatch}"));
         assert_eq!(tests.edges(), edges);
     }

@@ -55,7 +55,9 @@ impl<E: Engine> Tables<E> {
                 )));
             }
         }
-        let begin_or_end = |update: &&IndexUpdate| !matches!(update, IndexUpdate::Update { .. });
+        let begin_or_end = |update: &&IndexUpdate| {
+            matches!(update, IndexUpdate::Create(_) | IndexUpdate::Delete(_))
+        };
         if update.indexes.iter().filter(begin_or_end).count() > 1 {
             return Err(Refusal::Change(TableChangeError::OneIndexAtATime).into());
         }
@@ -125,9 +127,12 @@ impl<E: Engine> Tables<E> {
                 }
                 batch.count(Counted::index(id, &index.name), CountChange::Begin);
             }
-            IndexUpdate::Update { name, throughput } => {
+            IndexUpdate::Update { name, throughput }
+            | IndexUpdate::UpdateInAnyMode { name, throughput } => {
                 let at = at(name, &table.definition.global_indexes)?;
-                if table.definition.billing == BillingMode::PayPerRequest {
+                if table.definition.billing == BillingMode::PayPerRequest
+                    && matches!(update, IndexUpdate::Update { .. })
+                {
                     let on_demand = TableChangeError::IndexThroughputOnDemand(name.clone());
                     return Err(Refusal::Change(on_demand).into());
                 }
@@ -180,7 +185,9 @@ fn status_of(
 ) -> (IndexName, TableStatus, Option<GlobalIndex>) {
     match update {
         IndexUpdate::Create(index) => (index.name.clone(), TableStatus::Creating, None),
-        IndexUpdate::Update { name, .. } => (name.clone(), TableStatus::Updating, None),
+        IndexUpdate::Update { name, .. } | IndexUpdate::UpdateInAnyMode { name, .. } => {
+            (name.clone(), TableStatus::Updating, None)
+        }
         IndexUpdate::Delete(name) => {
             let gone = table.definition.global_indexes.iter().find(|index| index.name == *name);
             (name.clone(), TableStatus::Deleting, gone.cloned())

@@ -68,8 +68,9 @@ impl<E: Engine> Tables<E> {
         // Both halves can keep a backfill's cursor, because each scans only its own items.
         let mut inherited = Readers { shards: Vec::new(), feeds: readers.feeds.clone() };
         let log = &mut self.changes.head_mut(left, table).log;
+        let opened_unix_ms = readers.opening_time(log, now_unix_ms);
         if let Some(parent) = readers.open_shard() {
-            let children = parent.shard.split(log, given.first(), now_unix_ms);
+            let children = parent.shard.split(log, given.first(), opened_unix_ms);
             parent.closed_unix_ms = Some(log.unix_ms());
             let [first, second] = children.map(|shard| StreamShard {
                 stream: parent.stream.clone(),

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `record` | appending, reading and trimming records |
 //! | `schema` | what follows from a change of a table's definition |
-//! | `stream` | reading streams |
+//! | `stream` | reading streams, and rotating their shards |
 //! | `fork` | what a detach or a split does to all this |
 //!
 //! The crate's `index` module delivers the records to global indexes.

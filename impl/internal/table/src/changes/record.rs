@@ -157,7 +157,7 @@ impl<E: Engine> Tables<E> {
     /// [`Operation::Trim`](super::Operation::Trim) now, or `None` if no trim is due.
     ///
     /// While a disk is full, the timestamp is in the future, so that the streams of deleted tables
-    /// end early. It is never so far ahead that another table loses a record.
+    /// end early. It is never so far ahead that another table loses a record or a shard.
     #[must_use]
     pub fn trim_time_unix_ms(&self, now_unix_ms: u64) -> Option<u64> {
         if self.trim_due_unix_ms().is_some_and(|due| due <= now_unix_ms) {
@@ -165,7 +165,10 @@ impl<E: Engine> Tables<E> {
         }
         let deleted =
             self.oldest_of_deleted_tables().filter(|_| self.engine().is_short_of_space())?;
-        let of_others = self.oldest_kept(|table| self.by_id(table).is_some());
+        let is_live = |table| self.by_id(table).is_some();
+        let readers = self.changes.readers.iter().filter(|it| is_live(*it.0));
+        let shards = readers.filter_map(|it| it.1.shards.first()?.closed_unix_ms);
+        let of_others = shards.chain(self.oldest_kept(is_live)).min();
         // Leave a margin, because a record that is proposed concurrently may have a slightly
         // earlier time than this clock.
         let horizon =

@@ -149,9 +149,10 @@ impl<E: Engine> Tables<E> {
             open.shard.close(log);
             open.closed_unix_ms = Some(now_unix_ms.max(log.unix_ms()));
         }
+        let opened_unix_ms = readers.opening_time(log, now_unix_ms);
         readers.shards.extend(wanted.map(|stream| StreamShard {
             stream: StreamDetails::new(table, stream),
-            shard: Shard::open(log, range.first(), now_unix_ms),
+            shard: Shard::open(log, range.first(), opened_unix_ms),
             closed_unix_ms: None,
         }));
     }

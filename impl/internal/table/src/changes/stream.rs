@@ -1,8 +1,8 @@
-//! Reading streams: their list, their shards and their records.
+//! Reading streams: their list, their shards and their records. Also rotates their shards.
 
-use crate::request::changes::{Found, Records, Shards};
-use crate::state::changes::StreamKey;
-use crate::state::{Stop, Tables};
+use crate::request::changes::{Found, Operation, Records, Shards};
+use crate::state::changes::{StreamKey, StreamShard};
+use crate::state::{Stop, Tables, WriteBatch};
 use ringleader_item::{ChangeRecord, PackedItem, StreamDetails, TableId};
 use ringleader_protocols::changes::ShardId;
 use ringleader_protocols::keyspace::range::KeyRange;
@@ -51,6 +51,30 @@ impl<E: Engine> Tables<E> {
             next: head.log.next(),
             trimmed: head.trimmed,
         }
+    }
+
+    /// Returns the next [`Operation::Rotate`] for shards that stay open for `lifetime_ms`, and when
+    /// a leader should propose it, in milliseconds since 1970.
+    #[must_use]
+    pub fn next_rotation(&self, lifetime_ms: u64) -> Option<(u64, Operation)> {
+        let due = self.changes.readers.iter().filter_map(|(&table, readers)| {
+            let (shard, log) = (readers.shards.last()?.shard, self.changes.head(table).log);
+            Some((shard.rotation_due_unix_ms(&log, lifetime_ms)?, table, shard.id))
+        });
+        due.min().map(|(unix_ms, table, shard)| (unix_ms, Operation::Rotate(table, shard)))
+    }
+
+    pub(crate) fn rotate_shard(&self, batch: &mut WriteBatch, table: TableId, id: ShardId) {
+        let mut readers = self.changes.readers_in(batch, table);
+        let opened_unix_ms =
+            readers.opening_time(&self.changes.head(table).log, batch.context.now_unix_ms);
+        let Some(parent) = readers.open_shard().filter(|it| it.shard.id == id) else { return };
+        let log = &mut self.changes.head_mut(batch, table).log;
+        let shard = parent.shard.rotate(log, opened_unix_ms);
+        parent.closed_unix_ms = Some(log.unix_ms());
+        let child = StreamShard { stream: parent.stream.clone(), shard, closed_unix_ms: None };
+        readers.shards.push(child);
+        batch.set_readers(table, readers);
     }
 
     pub(crate) fn stream_records(

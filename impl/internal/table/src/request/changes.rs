@@ -104,6 +104,8 @@ pub enum Operation {
     },
     /// In a table partition: the home group has applied its [`Operation::Filled`].
     Reported(IndexId),
+    /// Close a shard of a table if it is still open, and open its child. Requires feature level 9.
+    Rotate(TableId, ShardId),
 }
 
 /// The result of a command.

@@ -107,6 +107,14 @@ impl Readers {
     pub(crate) fn open_shard(&mut self) -> Option<&mut StreamShard> {
         self.shards.last_mut().filter(|it| it.shard.end.is_none())
     }
+
+    /// Returns the time with which to open a shard now. It avoids the times of the existing shards,
+    /// which recur after a wrong clock was corrected, because the time is part of a shard's id.
+    pub(crate) fn opening_time(&self, log: &ChangeLog, now_unix_ms: u64) -> u64 {
+        let first = now_unix_ms.max(log.unix_ms().saturating_add(1));
+        let is_free = |time: &u64| self.shards.iter().all(|it| it.shard.id.opened_unix_ms != *time);
+        (first..u64::MAX).find(is_free).unwrap_or(first)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,6 +23,7 @@ impl<E: Engine> Tables<E> {
             Operation::TakeOver { table, parent } => self.take_over_delivery(batch, *table, parent),
             Operation::Filled { index, range } => return self.note_filled(batch, index, *range),
             Operation::Reported(index) => self.note_reported(batch, index),
+            Operation::Rotate(table, shard) => self.rotate_shard(batch, *table, *shard),
         }
         Ok(ChangesAnswer::Done)
     }

@@ -132,6 +132,31 @@ fn records_are_kept_for_a_day_and_outlive_their_table() {
 }
 
 #[test]
+fn a_shard_from_a_wrong_time_is_rotated_at_once_and_no_id_is_used_twice() {
+    with_shop(BOTH, |groups| {
+        let rotate_at = |groups: &mut Groups, now_unix_ms| {
+            groups.now_unix_ms = now_unix_ms;
+            store(groups, &key(&format!("c{}", stored_records(groups)), 1));
+            let (due, rotation) = groups.all[HOME].next_rotation(1_000).unwrap();
+            for _ in 0..2 {
+                groups.change(HOME, rotation.clone());
+            }
+            due
+        };
+        rotate_at(groups, 900_000);
+        groups.now_unix_ms = 100_000;
+        while let Some(redate) = groups.all[HOME].next_retimestamping(100_000, 0) {
+            groups.apply(HOME, v3::Operation::Check(redate));
+        }
+        assert_eq!([100_000, 900_000].map(|now| rotate_at(groups, now)), [0, 101_001]);
+        let shards = groups.shards(label(groups));
+        let opened: Vec<_> = shards[1..].iter().map(|it| it.id.opened_unix_ms).collect();
+        assert_eq!(opened, [100_001, 900_001, 900_002]);
+        assert_eq!(groups.records(label(groups)).len(), 3);
+    });
+}
+
+#[test]
 fn a_full_disk_ends_the_stream_of_a_deleted_table_and_of_no_other() {
     with_shop(BOTH, |groups| {
         let (label, disk) = (label(groups), groups.all[HOME].engine().store().clone());

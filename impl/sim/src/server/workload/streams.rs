@@ -112,6 +112,11 @@ impl Client {
         self.world
             .record
             .add("stream: shards with a parent", unread.len().saturating_sub(1) as u64);
+        for (at, shard) in unread.iter().enumerate() {
+            if unread[at..].iter().any(|it| it["ShardId"] == shard["ParentShardId"]) {
+                self.world.record.fail("STREAM-3", format!("{shard} is listed before its parent"));
+            }
+        }
         let (mut changes, mut finished) = (Changes::new(), BTreeSet::from([None]));
         let mut expired = BTreeSet::new();
         let name = |shard: &Value| shard.as_str().map(str::to_owned);
@@ -152,7 +157,7 @@ impl Client {
         Some(changes)
     }
 
-    /// Reads all pages of the list of shards. A split may add shards between pages, so a list of
+    /// Reads all pages of the list of shards. Shards may be added between pages, so a list of
     /// several pages is reread until two consecutive results are equal.
     async fn list_shards(&mut self, stream: &Stream) -> Option<Vec<Value>> {
         let (limit, mut earlier) = (self.random.pick(&[2, 100, 100]), None);

@@ -13,14 +13,14 @@ use stream::Streams;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let streams = |name, model: Streams| {
-        let Streams { writes, splits } = model;
+        let Streams { writes, splits, rotations } = model;
         Spec::new(
             name,
-            "whether a consumer sees each change once and in order across splits",
+            "whether a consumer sees each change once and in order as shards close",
             model,
         )
         .subject("streams")
-        .bounds(format!("3 items, {writes} writes, {splits} splits, a clock that goes back"))
+        .bounds(format!("3 items, {writes} writes, {splits} splits, {rotations} rotations, a clock that goes back"))
         .goal("STREAM-4", |_, state| state.is_read())
     };
     let indexes = |name, model: Indexes| {
@@ -37,8 +37,11 @@ pub(crate) fn specs() -> Vec<Spec> {
     let one_item = Indexes { items: &[2], writes: 2, splits: 2, batches: 2 };
     let two_items = Indexes { items: &[0, 2], writes: 1, splits: 1, batches: 2 };
     vec![
-        streams("stream-order", Streams { writes: 2, splits: 2 }).build(),
-        streams("stream-order-long", Streams { writes: 4, splits: 2 }).tier(Tier::Standard).build(),
+        streams("stream-order", Streams { writes: 2, splits: 2, rotations: 0 }).build(),
+        streams("stream-rotation", Streams { writes: 2, splits: 1, rotations: 2 }).build(),
+        streams("stream-order-long", Streams { writes: 4, splits: 2, rotations: 0 })
+            .tier(Tier::Standard)
+            .build(),
         indexes("index-one-item", one_item).build(),
         indexes("index-two-items", two_items).build(),
         indexes("index-long", Indexes { writes: 2, batches: 1, ..two_items })

@@ -1,4 +1,4 @@
-//! A stream across splits, and a consumer that reads each shard after its parent.
+//! A stream across splits and rotations, and a consumer that reads each shard after its parent.
 //!
 //! | property | statement |
 //! |---|---|
@@ -22,6 +22,7 @@ const CLOCKS: [u64; 2] = [0, 9];
 pub struct Streams {
     pub writes: u8,
     pub splits: usize,
+    pub rotations: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,6 +62,11 @@ pub enum Action {
     },
     Split {
         after: u8,
+        clock: u64,
+    },
+    /// A leader's command to rotate a shard. It may arrive after the shard has closed.
+    Rotate {
+        shard: ShardId,
         clock: u64,
     },
     /// `GetRecords` with a limit of 1.
@@ -103,6 +109,12 @@ impl State {
         self.partitions.push(Partition { range, log, shards: vec![second], records: Vec::new() });
         self.partitions.sort_by_key(|partition| partition.range);
         Some(())
+    }
+
+    fn rotate(&mut self, id: ShardId, clock: u64) {
+        let Partition { log, shards, .. } = self.owner(id.first);
+        let child = shards.last_mut().filter(|it| it.id == id).map(|it| it.rotate(log, clock));
+        shards.extend(child);
     }
 
     fn read(&mut self, id: ShardId) -> Option<()> {
@@ -158,6 +170,10 @@ impl Model for Streams {
             if state.partitions.len() <= self.splits {
                 actions.extend((0..ITEMS - 1).map(|after| Action::Split { after, clock }));
             }
+            // A split adds one partition and two shards, and a rotation adds one shard.
+            if state.shards().count() + 1 - 2 * state.partitions.len() < self.rotations {
+                actions.extend(state.shards().map(|it| Action::Rotate { shard: it.id, clock }));
+            }
         }
         let ready = state.shards().filter(|it| it.parent.is_none_or(|it| state.is_finished(it)));
         actions.extend(ready.map(|shard| Action::Read(shard.id)));
@@ -168,6 +184,7 @@ impl Model for Streams {
         match action {
             Action::Write { item, clock } => next.write(item, clock),
             Action::Split { after, clock } => next.split(Token(after.into()), clock)?,
+            Action::Rotate { shard, clock } => next.rotate(shard, clock),
             Action::Read(shard) => next.read(shard)?,
         }
         Some(next)

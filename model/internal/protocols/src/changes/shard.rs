@@ -4,7 +4,8 @@ use super::{ChangeLog, Stamp};
 use crate::keyspace::range::Token;
 use core::ops::Range;
 
-/// Names a shard within its stream. A parent sorts before its children.
+/// Names a shard within its stream. A parent sorts before its children, unless the log's time was
+/// reset in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -24,7 +25,7 @@ impl ShardId {
     }
 }
 
-/// The changes of one range of tokens between two splits.
+/// The changes of one range of tokens, from one split or rotation to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
@@ -69,6 +70,27 @@ impl Shard {
         self.close(log);
         let stamp = log.reserve(now_unix_ms);
         [self.id.first, right].map(|first| Self::begin(stamp, first, Some(self.id)))
+    }
+
+    /// Closes the shard, and opens a child with the same range.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the shard is already closed.
+    #[must_use]
+    pub fn rotate(&mut self, log: &mut ChangeLog, now_unix_ms: u64) -> Self {
+        self.close(log);
+        Self::begin(log.reserve(now_unix_ms), self.id.first, Some(self.id))
+    }
+
+    /// When the shard should be rotated, or `None` if it is closed. A shard is later than its log
+    /// only if a wrong clock opened it and the log's time was reset since. Its age is then
+    /// unknown, so it is due at once.
+    #[must_use]
+    pub fn rotation_due_unix_ms(&self, log: &ChangeLog, lifetime_ms: u64) -> Option<u64> {
+        let opened = self.id.opened_unix_ms;
+        let due = if opened > log.unix_ms() { 0 } else { opened.saturating_add(lifetime_ms) };
+        self.end.is_none().then_some(due)
     }
 
     /// The sequence numbers that a consumer at `position` can read now.

@@ -8,13 +8,16 @@ fn an_iterator_begins_at_a_time_and_names_its_stream() {
     local(async {
         let shop = Shop::start().await;
         let arn = shop.enable_stream().await;
+        assert!(arn.as_str().unwrap().starts_with("arn:aws:dynamodb:ddblocal:"), "{arn}");
         let mut times = vec![0];
         for number in 0..7 {
             shop.ask("PutItem", &json!({"TableName": "orders", "Item": item(number)})).await;
             sleep(Duration::from_millis(3)).await;
             times.push(unix_ms());
         }
-        let described = shop.ask("DescribeStream", &json!({"StreamArn": arn})).await;
+        let other_name = arn.as_str().unwrap().replace("ddblocal", "local");
+        let described = shop.ask("DescribeStream", &json!({"StreamArn": other_name})).await;
+        assert_eq!(described["StreamDescription"]["StreamArn"], arn);
         let shard = &described["StreamDescription"]["Shards"][0]["ShardId"];
         let at = async |unix_ms: u64| {
             let seconds: Value =
