@@ -2,20 +2,24 @@
 //!
 //! The protocols have timeouts, drifting clocks, crashes, stops, ordered links and ids in their messages and on their
 //! disks. Some have a flaw that breaks an assumption of the checker. The plain search compares whole states, and has no
-//! symmetry and no reduction. It keeps more of the past than any protocol looks at.
+//! symmetry and no reduction. It keeps more of the past than any protocol looks at. The properties are of states, steps
+//! and runs, and some of them look at times.
 
 use ringleader_engine::check::{Engine, Listed, Options, Verdict};
 use ringleader_engine::search::fingerprint::{Width, of_value};
 use ringleader_engine::search::random::Random;
 use ringleader_engine::{Model, Spec};
+use ringleader_world::protocol::Snapshot;
 use ringleader_world::{ACTION_KINDS, Assumption, Cluster, Context, Process, Reduction};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 
 /// The time on every clock of the plain search. Time passes by moving deadlines back, down to 0.
 const NOW: u64 = 3;
 /// Protocols with more states are skipped.
 const STATES_MAX: usize = 1_500;
+/// Protocols with more states get only invariants, because a world's search of runs has many times as many.
+const STATES_OF_RUNS_MAX: usize = 150;
 
 /// What is wrong with a protocol, as far as the checker's assumptions go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,6 +37,10 @@ enum Flaw {
     Special,
     /// The ids in messages are not renamed.
     Unrenamed,
+    /// The property asks whether a deadline has passed at least two ticks ago.
+    Late,
+    /// The property asks whether two deadlines lie at least two ticks apart, even if they have passed.
+    Apart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -89,7 +97,41 @@ struct Node {
 /// A number and an id, as a message and as the contents of a disk.
 type Pair = (u8, Option<u8>);
 /// The state and the mark of each node.
-type Looks = Vec<(u8, bool)>;
+type Looks = [(u8, bool); 3];
+/// What a property sees: the looks, and the answer to its [question about times](Program::sight).
+type Sight = (Looks, bool);
+
+/// The kind of a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Invariant,
+    Step,
+    /// No run has the looks for ever. Nothing forces a run on a lossy network to go on, so this means that it never has
+    /// them. A `Spec` checks the invariant instead.
+    Liveness,
+}
+
+/// What a property forbids.
+#[derive(Clone, Copy, Debug)]
+struct Target {
+    kind: Kind,
+    /// The looks before the step, for a property of steps.
+    before: Looks,
+    after: Looks,
+    /// Whether the answer to the question about times must be yes too.
+    is_timed: bool,
+    /// Whether the order of the nodes is ignored.
+    is_sorted: bool,
+}
+
+impl Target {
+    fn is_hit(&self, before: Looks, (after, answer): Sight) -> bool {
+        let is_same = |one, other| arranged(one, self.is_sorted) == arranged(other, self.is_sorted);
+        (self.kind != Kind::Step || before != after && is_same(before, self.before))
+            && is_same(after, self.after)
+            && (answer || !self.is_timed)
+    }
+}
 
 impl Node {
     fn new(program: &Program, (state, peer): Pair) -> Self {
@@ -100,7 +142,13 @@ impl Node {
         self.deadline.is_some_and(|it| match program.flaw {
             Flaw::Greater => now > it,
             Flaw::Exactly => now == it + 2,
-            Flaw::None | Flaw::Hash | Flaw::Equality | Flaw::Special | Flaw::Unrenamed => now >= it,
+            Flaw::None
+            | Flaw::Hash
+            | Flaw::Equality
+            | Flaw::Special
+            | Flaw::Unrenamed
+            | Flaw::Late
+            | Flaw::Apart => now >= it,
         })
     }
 
@@ -200,14 +248,14 @@ struct Host {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct System {
     hosts: Vec<Host>,
-    /// The messages from each node to each other one.
-    links: BTreeMap<(u8, u8), Vec<Pair>>,
+    /// The messages with their senders and receivers, sorted by link.
+    links: Vec<([u8; 2], Pair)>,
     crashes: u8,
 }
 
 impl System {
-    fn looks(&self) -> Looks {
-        self.hosts.iter().map(|it| (it.node.state, it.node.mark.0)).collect()
+    fn sight(&self, program: &Program) -> Sight {
+        program.sight(&self.hosts.iter().map(|it| (&it.node, NOW)))
     }
 
     fn after_step(&self, program: &Program, id: u8, input: Option<(u8, Pair)>) -> Option<Self> {
@@ -216,19 +264,19 @@ impl System {
         let (sends, saved) = host.node.react(program, (id, NOW), input);
         host.disk = saved.unwrap_or(host.disk);
         if let Some((from, _)) = input.filter(|_| program.capacity > 0) {
-            next.links.get_mut(&(from, id))?.remove(0);
+            next.links.remove(self.links.iter().position(|it| it.0 == [from, id])?);
         }
         for (to, message) in
             sends.into_iter().filter(|it| !self.hosts[usize::from(it.0)].has_stopped)
         {
-            let link = next.links.get_mut(&(id, to))?;
-            link.push(message);
-            if program.capacity == 0 {
-                *link = BTreeSet::from_iter(link.drain(..)).into_iter().collect();
-            } else if link.len() > program.capacity.into() {
+            let length = next.links.iter().filter(|it| it.0 == [id, to]).count();
+            if program.capacity > 0 && length == usize::from(program.capacity) {
                 return None;
             }
+            next.links.push(([id, to], message));
         }
+        next.links.sort_by_key(|it| (it.0, (program.capacity == 0).then_some(it.1)));
+        next.links.dedup_by(|one, other| program.capacity == 0 && one == other);
         Some(next)
     }
 
@@ -240,15 +288,18 @@ impl System {
         };
         for (id, host) in (0..).zip(&self.hosts).filter(|it| !it.1.has_stopped) {
             all.extend(self.after_step(program, id, None));
-            for (&(from, _), link) in self.links.iter().filter(|it| it.0.1 == id) {
+            for link in self.links.chunk_by(|one, other| one.0 == other.0) {
                 let ready = link.iter().take(if program.capacity > 0 { 1 } else { usize::MAX });
-                all.extend(ready.filter_map(|&it| self.after_step(program, id, Some((from, it)))));
+                for &([from, _], message) in ready.filter(|it| it.0[1] == id) {
+                    all.extend(self.after_step(program, id, Some((from, message))));
+                }
             }
             let mut change = |is_possible: bool, crashes: u8, change: &dyn Fn(&mut Host)| {
-                let mut next =
-                    Self { crashes: self.crashes.saturating_sub(crashes), ..self.clone() };
-                change(&mut next.hosts[usize::from(id)]);
-                all.extend(is_possible.then_some(next));
+                if is_possible {
+                    let mut next = Self { crashes: self.crashes - crashes, ..self.clone() };
+                    change(&mut next.hosts[usize::from(id)]);
+                    all.push(next);
+                }
             };
             let stopped = self.hosts.iter().filter(|it| it.has_stopped).count();
             change(host.ahead + 1 < program.rate, 0, &|it| tick(it, host.ahead + 1));
@@ -274,8 +325,10 @@ impl Program {
             Flaw::Exactly,
             Flaw::Special,
             Flaw::Unrenamed,
+            Flaw::Late,
+            Flaw::Apart,
         ];
-        let flaw = flaws.get(random.below(10)).copied().unwrap_or(Flaw::None);
+        let flaw = flaws.get(random.below(13)).copied().unwrap_or(Flaw::None);
         let mut pick = |all: &[u8]| all[random.below(all.len())];
         let (nodes, rate, capacity) =
             (pick(&[2, 2, 3]), pick(&[0, 1, 1, 2, 3]).into(), pick(&[0, 0, 1, 2]));
@@ -285,24 +338,75 @@ impl Program {
         Self { seed, nodes, flaw, rate, capacity, crashes, stops }
     }
 
-    /// Returns the looks of the reachable states in the order in which they appear, or `None` if there are too many.
-    fn search(&self) -> Option<Vec<Looks>> {
-        let (mut open, mut seen, mut looks) = (self.init_states(), BTreeSet::new(), Vec::new());
-        for at in 0..STATES_MAX {
-            let Some(system) = open.get(at) else { return Some(looks) };
-            looks.extend(Some(system.looks()).filter(|it| !looks.contains(it)));
-            let new = system
-                .successors(self)
-                .into_iter()
-                .filter(|it| seen.insert((it.looks(), it.clone())));
-            open.extend(new.collect::<Vec<_>>());
-        }
-        None
+    /// Returns what a property sees of the nodes, each with its clock. Without a flaw in the property, the question about
+    /// times is whether a deadline lies ahead.
+    fn sight<'n>(&self, nodes: &(impl Iterator<Item = (&'n Node, u64)> + Clone)) -> Sight {
+        let mut looks = [(u8::MAX, false); 3];
+        looks
+            .iter_mut()
+            .zip(nodes.clone())
+            .for_each(|(look, (it, _))| *look = (it.state, it.mark.0));
+        let times = nodes.clone().filter_map(|(it, now)| Some((it.deadline?, now)));
+        let answer = times.clone().any(|(deadline, now)| {
+            if self.flaw == Flaw::Apart {
+                times.clone().any(|other| other.0 + 2 <= deadline)
+            } else if self.flaw == Flaw::Late {
+                deadline + 2 <= now
+            } else {
+                deadline > now
+            }
+        });
+        (looks, answer)
     }
 
-    /// Returns the protocol as a world and as a `Spec`, with the invariant that the nodes never look like `target`.
-    fn models(self, target: Looks, is_sorted: bool) -> [Box<dyn Listed>; 2] {
-        let differs = move |looks: Looks| target != arranged(looks, is_sorted);
+    /// Returns what is seen before and after each step, in order of first appearance, and the number of states.
+    /// Returns `None` if there are too many.
+    fn search(&self) -> Option<(Vec<(Looks, Sight)>, usize)> {
+        let (mut open, mut seen) = (self.init_states(), HashSet::new());
+        let (mut steps, mut seen_steps) = (Vec::new(), HashSet::new());
+        for at in 0.. {
+            let Some(system) = open.get(at) else { break };
+            let before = system.sight(self).0;
+            for next in system.successors(self) {
+                let step = (before, next.sight(self));
+                steps.extend(seen_steps.insert(step).then_some(step));
+                // The looks tell apart the marks that a flawed `PartialEq` does not.
+                open.extend(seen.insert((step.1.0, next.clone())).then_some(next));
+            }
+            if open.len() > STATES_MAX {
+                return None;
+            }
+        }
+        Some((steps, open.len()))
+    }
+
+    /// Aims at the step that is hardest to reach, or at a neighbour of it that is often out of reach.
+    fn target(&self, steps: &[(Looks, Sight)], states: usize) -> Option<Target> {
+        let mut random = Random::nth(self.seed, 1);
+        let kinds = [Kind::Invariant, Kind::Step, Kind::Liveness];
+        let count =
+            if states > STATES_OF_RUNS_MAX { 1 } else { 3 - usize::from(self.capacity > 0) };
+        let kind = kinds[random.below(count)];
+        // A property that is not sorted tells the nodes apart.
+        let is_sorted = self.flaw != Flaw::Special || random.below(2) == 0;
+        // Of the answers about times, only that a deadline is late stays true as time passes.
+        let is_timed = self.flaw == Flaw::Late
+            || kind != Kind::Liveness && (self.flaw == Flaw::Apart || random.below(3) == 0);
+        let is_timed = is_timed && self.rate > 0;
+        let aim = |&(before, (after, _)): &_| Target { kind, before, after, is_timed, is_sorted };
+        let first_hit = |target: &Target| steps.iter().position(|it| target.is_hit(it.0, it.1));
+        let mut target =
+            steps.iter().map(aim).max_by_key(first_hit).filter(|it| first_hit(it).is_some())?;
+        if random.below(2) == 0 {
+            let node = &mut target.after[random.below(self.nodes.into())];
+            *node =
+                if random.below(2) == 0 { (node.0, !node.1) } else { ((node.0 + 1) % 4, node.1) };
+        }
+        Some(target)
+    }
+
+    /// Returns the protocol as a world and as a `Spec`, with a property that forbids `target`.
+    fn models(self, target: Target) -> [Box<dyn Listed>; 2] {
         let rename = |it: &Pair, name: &dyn Fn(u8) -> u8| (it.0, it.1.map(name));
         let mut cluster =
             Cluster::<Node>::new(self.nodes, self).crashes(self.crashes).stops(self.stops);
@@ -312,12 +416,29 @@ impl Program {
         cluster = if self.rate > 0 { cluster.clocks(self.rate) } else { cluster };
         cluster = if self.capacity > 0 { cluster.ordered_links(self.capacity) } else { cluster };
         // Without the random runs, only the complete checks stand between a flaw and a wrong verdict.
-        let (world, same) =
-            (cluster.spec("world", "").audit_walks(0).unreachable(&ACTION_KINDS), differs.clone());
-        let world = world.always("P", move |_, it| {
-            same(it.processes().map(|it| (it.state, it.mark.0)).collect())
-        });
-        let spec = Spec::new("spec", "", self).always("P", move |_, it| differs(it.looks()));
+        let world = cluster.spec("world", "").audit_walks(0).unreachable(&ACTION_KINDS);
+        let sight = move |it: &Snapshot<'_, Cluster<Node>>| {
+            // Half of the properties take 0 for the present.
+            let is_exact = self.flaw == Flaw::Late || self.seed.is_multiple_of(2);
+            let now = |id| if is_exact { it.now(id) } else { 0 };
+            self.sight(&(0..self.nodes).map(|id| (it.process(id), now(id))))
+        };
+        let misses = move |sight: Sight| !target.is_hit(sight.0, sight);
+        let world = match target.kind {
+            Kind::Invariant => world.always("P", move |_, it| misses(sight(it))),
+            Kind::Step => world.always_step("P", move |_, before, after| {
+                !target.is_hit(sight(before).0, sight(after))
+            }),
+            Kind::Liveness => world.always_eventually("P", move |_, it| misses(sight(it))),
+        };
+        let spec = Spec::new("spec", "", self);
+        let spec = if target.kind == Kind::Step {
+            spec.always_step("P", move |program, before, _, after| {
+                !target.is_hit(before.sight(program).0, after.sight(program))
+            })
+        } else {
+            spec.always("P", move |program, it| misses(it.sight(program)))
+        };
         // This symmetry is mostly wrong, because it leaves the ids and the links as they are.
         let sorted = |it: &System| System { hosts: arranged(it.hosts.clone(), true), ..it.clone() };
         [
@@ -338,9 +459,11 @@ impl Model for Program {
             ahead: 0,
             has_stopped: false,
         };
-        let ends = (0..self.nodes).flat_map(|from| (0..self.nodes).map(move |to| (from, to)));
-        let links = ends.filter(|it| it.0 != it.1).map(|it| (it, Vec::new())).collect();
-        vec![System { hosts: vec![host; self.nodes.into()], links, crashes: self.crashes }]
+        vec![System {
+            hosts: vec![host; self.nodes.into()],
+            links: Vec::new(),
+            crashes: self.crashes,
+        }]
     }
 
     fn actions(&self, system: &System, actions: &mut Vec<System>) {
@@ -352,9 +475,9 @@ impl Model for Program {
     }
 }
 
-fn arranged<T: Ord>(mut all: Vec<T>, is_sorted: bool) -> Vec<T> {
+fn arranged<T: Ord, A: AsMut<[T]>>(mut all: A, is_sorted: bool) -> A {
     if is_sorted {
-        all.sort_unstable();
+        all.as_mut().sort_unstable();
     }
     all
 }
@@ -379,28 +502,18 @@ fn every_pair() -> [Options<'static>; 6] {
     })
 }
 
-/// Compares the verdicts on `count` protocols. Returns how often they were holds, violated and undecided.
-fn compare(count: usize) -> [usize; 3] {
-    let mut tally = [0; 3];
+/// Compares the verdicts on `count` protocols. Returns for each [`Kind`] how often they were holds, violated and undecided.
+fn compare(count: usize) -> [[usize; 3]; 3] {
+    let mut tally = [[0; 3]; 3];
     let small = (0..).map(Program::new).filter_map(|it| Some((it, it.search()?)));
-    for (program, reached) in small.filter(|it| it.1.len() > 3).take(count) {
-        let mut random = Random::nth(program.seed, 1);
-        // A property that is not sorted tells the nodes apart.
-        let is_sorted = program.flaw != Flaw::Special || random.below(2) == 0;
-        let reached: Vec<_> = reached.into_iter().map(|it| arranged(it, is_sorted)).collect();
-        // Aim at the looks that are hardest to reach, or at a neighbour of them that is often out of reach.
-        let mut target = reached[reached.len() - 1].clone();
-        if random.below(2) == 0 {
-            let node = &mut target[random.below(program.nodes.into())];
-            *node =
-                if random.below(2) == 0 { (node.0, !node.1) } else { ((node.0 + 1) % 4, node.1) };
-        }
-        let target = arranged(target, is_sorted);
-        let is_violated = reached.contains(&target);
-        for (model, options) in program
-            .models(target, is_sorted)
-            .iter()
-            .flat_map(|it| every_pair().map(|options| (it, options)))
+    let rich = small.filter(|it| it.1.0.iter().map(|it| it.0).collect::<HashSet<_>>().len() > 3);
+    let aimed = rich.filter_map(|(program, (steps, states))| {
+        Some((program, program.target(&steps, states)?, steps))
+    });
+    for (program, target, steps) in aimed.take(count) {
+        let is_violated = steps.iter().any(|it| target.is_hit(it.0, it.1));
+        for (model, options) in
+            program.models(target).iter().flat_map(|it| every_pair().map(|options| (it, options)))
         {
             let verdict = model.check(&options, &mut |_| ()).verdict;
             let (at, is_right) = match &verdict {
@@ -415,8 +528,12 @@ fn compare(count: usize) -> [usize; 3] {
                 | Verdict::Cut { .. }
                 | Verdict::Unusable { .. } => (2, false),
             };
-            assert!(is_right, "the {} of {program:?} with {options:?}: {verdict:?}", model.name());
-            tally[at] += 1;
+            assert!(
+                is_right,
+                "the {} of {program:?} for {target:?} with {options:?}: {verdict:?}",
+                model.name()
+            );
+            tally[target.kind as usize][at] += 1;
         }
     }
     tally
@@ -425,7 +542,8 @@ fn compare(count: usize) -> [usize; 3] {
 #[test]
 fn no_verdict_differs_from_that_of_a_plain_search() {
     let tally = compare(40);
-    assert!(tally.iter().all(|it| *it >= 10), "{tally:?}");
+    assert!(tally[0].iter().all(|it| *it >= 10), "{tally:?}");
+    assert!(tally.iter().all(|it| it[0] > 0 && it[1] > 0), "{tally:?}");
 }
 
 /// The nightly checks set `GENERATED_PROTOCOLS` to 10,000.
@@ -433,5 +551,8 @@ fn no_verdict_differs_from_that_of_a_plain_search() {
 #[ignore = "slow"]
 fn no_verdict_differs_on_many_protocols() {
     let count = std::env::var("GENERATED_PROTOCOLS").map_or(100, |it| it.parse().unwrap());
-    println!("holds, violated and undecided: {:?}", compare(count));
+    println!(
+        "holds, violated and undecided, for invariants, steps and liveness: {:?}",
+        compare(count)
+    );
 }
