@@ -84,10 +84,10 @@ pub fn of_bytes(bytes: &[u8], width: Width) -> Fingerprint {
 /// Returns the fingerprint of a value, using its [`Hash`].
 #[must_use]
 pub fn of_value(value: &impl Hash, width: Width) -> Fingerprint {
-    let mut hasher = Fingerprinter { lanes: [LANES[0][1], LANES[1][1]], open: 1 };
+    let mut hasher =
+        Fingerprinter { lanes: [LANES[0][1], LANES[1][1]], open: 1, is_wide: width == Width::Wide };
     value.hash(&mut hasher);
-    let [first, second] = hasher.closed();
-    Fingerprint([first, if width == Width::Wide { second } else { 0 }])
+    Fingerprint(hasher.closed())
 }
 
 /// Hashes a stream of numbers. States consist mostly of small numbers, so each small number is
@@ -97,6 +97,8 @@ struct Fingerprinter {
     /// Up to seven buffered bytes that are not mixed in yet, preceded by a 1 bit that marks their
     /// length.
     open: u64,
+    /// Whether the second lane is needed.
+    is_wide: bool,
 }
 
 /// The marker that precedes a number too large to be written as a single byte.
@@ -105,33 +107,34 @@ const ESCAPE: u8 = u8::MAX;
 impl Fingerprinter {
     /// Returns the lanes with one more word mixed in. For each lane, this is a bijection of the
     /// lane for a fixed word, and of the word for a fixed lane.
-    fn mixed(lanes: [u64; 2], word: u64) -> [u64; 2] {
+    fn mixed(&self, lanes: [u64; 2], word: u64) -> [u64; 2] {
         let scramble = |mut it: u64| {
             it = (it ^ it >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
             it = (it ^ it >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
             it ^ it >> 31
         };
+        let second = || scramble(lanes[1].wrapping_add(word.rotate_left(29)) ^ LANES[1][0]);
         [
             scramble((lanes[0] ^ word).wrapping_add(LANES[0][0])),
-            scramble(lanes[1].wrapping_add(word.rotate_left(29)) ^ LANES[1][0]),
+            if self.is_wide { second() } else { 0 },
         ]
     }
 
     /// Returns the lanes with the buffered bytes mixed in. The rotation distinguishes those bytes
     /// from a full word with the same bits.
     fn closed(&self) -> [u64; 2] {
-        Self::mixed([self.lanes[0].rotate_left(17), self.lanes[1].rotate_left(17)], self.open)
+        self.mixed([self.lanes[0].rotate_left(17), self.lanes[1].rotate_left(17)], self.open)
     }
 
     #[inline(never)]
     fn write_last_byte(&mut self, byte: u8) {
-        self.lanes = Self::mixed(self.lanes, self.open << 8 | u64::from(byte));
+        self.lanes = self.mixed(self.lanes, self.open << 8 | u64::from(byte));
         self.open = 1;
     }
 
     #[inline(never)]
     fn write_words(&mut self, words: &[[u8; 8]]) {
-        let mix = |lanes, word: &[u8; 8]| Self::mixed(lanes, u64::from_le_bytes(*word));
+        let mix = |lanes, word: &[u8; 8]| self.mixed(lanes, u64::from_le_bytes(*word));
         (self.lanes, self.open) = (words.iter().fold(self.closed(), mix), 1);
     }
 
