@@ -190,8 +190,9 @@ impl<P: Bounded> WorldSpec<P> {
             (!trusted.is_empty()).then(|| format!("assumes that {}", trusted.join(", and that "))),
         );
         report.notes.extend(audit.waits.get().map(|it| {
-            format!("`rebase`: every step was checked after each wait of up to {it} ticks and some longer ones, and \
-                 every step and property with past times up to 3 ticks apart and at some longer distances")
+            format!("`rebase`: every step was checked at each uptime and after each wait of up to {it} ticks, and after \
+                 each power of two up to 2^30; steps and properties with past times 0 to 3 units apart, for units of \
+                 1, 4, 8, 16, 64, 256, 2^10, 2^16 and 2^24 ticks; no other times were checked")
         }));
         if audit.has_full_link.load(Ordering::Relaxed) {
             report.notes.push(

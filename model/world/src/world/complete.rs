@@ -326,7 +326,35 @@ impl<P: Protocol> World<P> {
             *self.audit.waits.get_or_init(|| (WAITS_AFFORDED / (steps + 1)).clamp(32, 256) as u64);
         let waits: Vec<_> = (1..=most).chain((most.ilog2() + 1..=30).map(|it| 1 << it)).collect();
         self.follow_twins(&all, 1, &waits, None)?;
-        AGES.iter().try_for_each(|&tick| self.follow_twins(&all, tick, &[], None))
+        AGES.iter().try_for_each(|&tick| self.follow_twins(&all, tick, &[], None))?;
+        let mut first = BTreeMap::new();
+        let mut record = |[number, _]: [u32; 2], [twins, _]: [&Twins<P>; 2]| {
+            first.entry(number).or_insert_with(|| twins.clone());
+        };
+        self.follow_twins(&all, 1, &[], Some(&mut record))?;
+        let mut used = first.iter().filter_map(|(it, twins)| Some((*it, all.get(it)?, twins)));
+        used.try_for_each(|(it, uses, twins)| self.test_uptimes(self.node(it), uses, twins, most))
+    }
+
+    /// Takes the steps of a node at each reading of its clock up to `most`. Unlike a wait, this lets no deadline pass.
+    fn test_uptimes(
+        &self,
+        node: &Node<P>,
+        uses: &Uses<P>,
+        twins: &Twins<P>,
+        most: u64,
+    ) -> Result<(), String> {
+        let (protocol, steps) = (&self.protocol, uses.steps.iter().filter(|it| !it.0.is_of_time()));
+        let steps: Vec<_> = steps.map(|it| node.after_noting(protocol, &it.0, it.1).2).collect();
+        for uptime in 1..=most {
+            let mut twins = twins.clone();
+            twins.forget_before(Tick(uptime), IoNumber(HORIZON));
+            for &ghost in &uses.ghosts {
+                twins.compare_requests(protocol, self.ghosts.get(ghost), node, &[])?;
+            }
+            steps.iter().try_for_each(|calls| twins.clone().follow(protocol, calls.clone()))?;
+        }
+        Ok(())
     }
 
     /// Returns the twins of each state of a node that holds a time. If `has_steps`, also returns those of each step.

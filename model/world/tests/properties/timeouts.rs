@@ -16,6 +16,8 @@ enum Rule {
     Halts,
     /// The alarm rings if two past times lie between 4 and 1,000 ticks apart.
     Apart,
+    /// The alarm rings if the clock reads 7 before the deadline, which each action puts off.
+    Uptime,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,6 +47,7 @@ impl Process for Alarm {
     fn actions(&self, node: &Context<Self>) -> Vec<()> {
         let is_late = match *node.config() {
             (Rule::AtLeast | Rule::Halts | Rule::Apart, _) => node.now() >= self.deadline,
+            (Rule::Uptime, _) => true,
             (Rule::Greater, _) => node.now() > self.deadline,
             (Rule::Since, timeout) => node.now() - self.started >= timeout,
         };
@@ -56,6 +59,10 @@ impl Process for Alarm {
         if node.config().0 == Rule::Apart {
             self.has_rung = (4..=1_000).contains(&(self.deadline - self.started));
             self.deadline = node.now();
+        }
+        if node.config().0 == Rule::Uptime {
+            self.has_rung = node.now() == 7 && node.now() < self.deadline;
+            self.deadline = node.now() + 1;
         }
         if node.config().0 == Rule::Halts {
             self.has_halted = true;
@@ -94,8 +101,10 @@ fn a_timeout_that_rebasing_hides_is_undecided() {
 
 #[test]
 fn a_rule_that_compares_past_times_is_undecided_without_random_runs() {
-    let spec = alarm(Rule::Apart, 0).always("QUIET", |_, it| !it.process(0).has_rung);
-    assert!(verdict(&spec.audit_walks(0), None).starts_with("undecided: `rebase`"));
+    for rule in [Rule::Apart, Rule::Uptime] {
+        let spec = alarm(rule, 0).always("QUIET", |_, it| !it.process(0).has_rung);
+        assert!(verdict(&spec.audit_walks(0), None).starts_with("undecided: `rebase`"));
+    }
 }
 
 /// Node 0 stores `first`, and later the last node stores `second` and then begins a lease.
