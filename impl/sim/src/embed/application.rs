@@ -13,8 +13,9 @@ use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The time at which each run begins, in microseconds since the Unix epoch.
-pub(super) const START: u64 = 1_800_000_000_000_000;
+/// The time at which each run begins, in microseconds since the Unix epoch. It is no whole
+/// second or millisecond, so that a machine which truncates times shows it.
+pub(super) const START: u64 = 1_800_000_000_987_654;
 
 pub(super) fn time_of(micros: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(micros)

@@ -105,6 +105,8 @@ struct Origin {
     is_old: bool,
     /// The prefix whose snapshot it has restored, and whether the old release wrote that snapshot.
     restored: Option<(usize, bool)>,
+    /// Whether it had applied all earlier prefixes when it restored the snapshot, like a member that lags.
+    has_lagged: bool,
 }
 
 impl Origin {
@@ -116,6 +118,8 @@ impl Origin {
         };
         let effects = log.prefixes().into_iter().take(prefix + 1).flat_map(|it| &it.effects);
         let index = effects.last().map_or(0, |it| it.index);
+        let copy =
+            if self.has_lagged { format!("{copy} with an older state") } else { copy.to_owned() };
         let release = if by_old { "the old release's" } else { "the" };
         let detail =
             format!("{copy} that has restored {release} snapshot after index {index} {what}");
@@ -180,7 +184,7 @@ impl<'a> Builder<'a> {
         let mut last = None;
         for is_old in [false, true].into_iter().take(1 + usize::from(log.has_old)) {
             let fail = |error| {
-                let old = Origin { is_old, restored: None };
+                let old = Origin { is_old, ..Origin::default() };
                 if is_old { old.blame(log, format!("stops: {error}")) } else { failure(error) }
             };
             let (mut copy, mut response) = (self.initial(is_old), None);
@@ -215,9 +219,10 @@ impl<'a> Builder<'a> {
                 (0..it.snapshots.len()).map(move |by| Some((at, by == 1)))
             };
             let mut expected = expected;
-            for restored in [None].into_iter().chain(prefixes.iter().enumerate().flat_map(writers))
-            {
-                let origin = Origin { is_old, restored };
+            let sources = prefixes.iter().enumerate().flat_map(writers);
+            let fresh = [None].into_iter().chain(sources.clone()).map(|it| (it, false));
+            for (restored, has_lagged) in fresh.chain(sources.map(|it| (it, true))) {
+                let origin = Origin { is_old, restored, has_lagged };
                 let Some(copy) = self.copy(origin, &prefixes)? else { continue };
                 let digest = copy.machine.digest().map_err(failure)?;
                 // Until the migration, the states of two releases may have different forms.
@@ -255,6 +260,11 @@ impl<'a> Builder<'a> {
     ) -> Result<Option<Replay<Recorder>>, Violation> {
         let (mut copy, log) = (self.initial(origin.is_old), prefixes[prefixes.len() - 1]);
         let stops = |error| origin.blame(log, format!("stops: {error}"));
+        if let Some((prefix, _)) = origin.restored.filter(|_| origin.has_lagged) {
+            let mut entries = prefixes[..prefix].iter().flat_map(|it| &it.entries);
+            entries.try_for_each(|it| copy.apply(it).map(drop)).map_err(stops)?;
+            copy.machine.0.effects.clear();
+        }
         if let Some((prefix, by_old)) = origin.restored
             && let Err(error) = copy.restore(&prefixes[prefix].snapshots[usize::from(by_old)])
         {
@@ -301,6 +311,22 @@ impl<'a> Builder<'a> {
                     return Err(origin.blame(log, what));
                 }
             }
+        }
+        // A query that fills a cache changes the replies to later ones. If it fails in an earlier
+        // state, no client may ever ask it there.
+        let mut asked = self.initial(false);
+        let mut found = None;
+        for prefix in log.prefixes() {
+            prefix.entries.iter().try_for_each(|it| asked.apply(it).map(drop)).map_err(failure)?;
+            found = asked.machine.query(query).ok();
+            if found.is_none() {
+                break;
+            }
+        }
+        let dialect = self.description.dialect;
+        if let Some(what) = found.and_then(|it| dialect.replies_differ(query, &it, &expected)) {
+            let what = format!("that has answered this query before {what}");
+            return Err(Origin::default().blame(log, what));
         }
         log.replies.borrow_mut().insert(query.to_vec(), expected.clone());
         Ok(expected)

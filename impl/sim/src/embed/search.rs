@@ -484,7 +484,8 @@ impl Search<'_> {
             (old.is_none(), "an upgrade"),
             (self.builder.has_refusal.get(), refusal),
             (true, "every order of a `HashMap`; clocks that differ; watchers; backups"),
-            (true, "Raft, disks and repeated restores, which `simulate` samples"),
+            (true, "gaps between indexes; a query that changes what other queries or commands do"),
+            (true, "Raft, disks, long lags and repeated restores, which `simulate` samples"),
         ];
         let not_run = not_run.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect();
         Verdict { states: self.states, logs: self.logs, bounds, not_run }

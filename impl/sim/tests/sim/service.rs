@@ -395,3 +395,53 @@ fn a_property_must_hold_on_a_restored_copy_whose_digest_is_right() {
     let failure = check.always("it is warm", |it| it.state.is_warm).explore().unwrap_err();
     assert!(failure.to_string().contains("breaks this property"), "{failure}");
 }
+
+/// A switch that each command flips, with the bug that `bug` names.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Switch {
+    bug: String,
+    is_on: bool,
+    #[serde(skip)]
+    memo: std::sync::OnceLock<bool>,
+}
+
+impl StateMachine for Switch {
+    type Command = ();
+    type Answer = ();
+    type Query = ();
+    type Reply = bool;
+    type Event = ();
+
+    fn apply(&mut self, _: &mut Context<'_, Self>, (): ()) -> Result<(), Halt> {
+        self.is_on ^= true;
+        Ok(())
+    }
+
+    fn query(&self, (): ()) -> bool {
+        if self.bug == "memo" { *self.memo.get_or_init(|| self.is_on) } else { self.is_on }
+    }
+
+    fn restored(&mut self, previous: Self) {
+        self.is_on |= self.bug == "merge" && previous.is_on;
+    }
+}
+
+#[test]
+fn a_merged_snapshot_a_cached_reply_and_a_truncated_time_are_found() {
+    for (bug, seen) in
+        [("merge", "with an older state"), ("memo", "this query before"), ("time", "whole")]
+    {
+        let client = async |client: Client<Switch>| {
+            _ = client.apply(&()).await;
+            _ = client.query(&()).await;
+            _ = client.apply(&()).await;
+        };
+        let check = Check::new(move || Switch { bug: bug.into(), ..Switch::default() });
+        let check = check.clients(1, client).always("times are whole seconds", move |it| {
+            bug != "time"
+                || it.now.duration_since(SystemTime::UNIX_EPOCH).unwrap().subsec_nanos() == 0
+        });
+        let failure = check.explore().unwrap_err().to_string();
+        assert!(failure.contains(seen), "{failure}");
+    }
+}
