@@ -9,6 +9,7 @@ use super::config::Config;
 use super::directory::{FINAL_ID, ORIGIN};
 use super::error::Error;
 use super::service::{Service, State};
+use crate::input::Input;
 use crate::outcome::Outcome;
 use bytes::Bytes;
 use ringleader_core::ids::LogIndex;
@@ -130,8 +131,8 @@ impl<S: State> Service<S> {
         }
     }
 
-    /// Returns whether this member takes part in comparisons. One that runs a later version than
-    /// the cluster does not.
+    /// Returns whether this member's notes hold digests. One that runs a later version than the
+    /// cluster checks its state against the log instead.
     fn gives_digests(&self) -> bool {
         let version = self.with_replica(|it| it.state().bookkeeping().timeline().version());
         self.agreement.gives_digests && version == Some(self.agreement.version)
@@ -145,17 +146,27 @@ impl<S: State> Service<S> {
         if agrees == Some(false) && before.and_then(|it| it.0.agrees_with(&digests)) != agrees {
             tracing::error!(
                 peer = from.0,
-                "the digest of a peer's state differs from this member's"
+                "the digest of a peer's state differs from this member's; if no majority agrees, stop \
+                 all members but one that is right, and call `recover_alone` on it"
             );
             self.note_change();
         }
     }
 
-    /// Returns, for each member with which a digest could be compared, whether its digest matches
-    /// this member's.
+    /// Returns, for each member with which a digest could be compared, whether its digest, its
+    /// answers and its events match this member's.
     pub(super) fn comparisons(&self) -> BTreeMap<NodeId, bool> {
         let (notes, digests) = (self.agreement.notes.borrow(), self.bridge.digests());
-        notes.iter().filter_map(|(&node, it)| Some((node, it.0.agrees_with(&digests)?))).collect()
+        let states =
+            notes.iter().filter_map(|(&node, it)| Some((node, it.0.agrees_with(&digests)?)));
+        let dissenters = self.bridge.dissenters().into_iter().filter(|it| it.0 != self.node.id());
+        let outputs = dissenters.filter(|&(node, version)| self.version_of(node) == Some(version));
+        states.chain(outputs.map(|(node, _)| (node, false))).collect()
+    }
+
+    /// Returns the version that a member has last announced.
+    fn version_of(&self, node: NodeId) -> Option<u64> {
+        self.with_replica(|it| it.state().bookkeeping().version_of(node))
     }
 
     /// Sends this member's note if it is due, if it has changed, or if the set of reachable members
@@ -275,11 +286,25 @@ impl<S: State> Service<S> {
         }
         self.stirred.notify_one();
         self.send_note(true);
-        let mut last_compared = (Instant::now(), None);
+        let (mut compared_at, mut vouched, mut saved_for) =
+            (Instant::now(), 0, self.agreement.version);
+        let mut dissenters = Vec::new();
         loop {
             self.announce_version().await;
-            let leads = self.reports.borrow().is_leader();
-            match if leads { self.begin_comparison(&mut last_compared).await } else { None } {
+            let (leads, highest) = {
+                let report = self.reports.borrow();
+                (report.is_leader(), report.members.values().map(|it| it.version).max())
+            };
+            // Save what this release has computed as soon as an upgrade begins. The next release
+            // then need not compute it again from the log, even if this process is killed.
+            if let Some(version) = highest.filter(|&it| it > saved_for) {
+                saved_for = version;
+                self.tell(Input::Checkpoint(self.group)).await;
+            }
+            let due_in = if leads { self.begin_comparison(&mut compared_at).await } else { None };
+            self.vouch(leads, &mut vouched).await;
+            self.report_dissenters(&mut dissenters);
+            match due_in {
                 Some(due_in) => sleep(due_in.min(self.eased(INTERVAL))).await,
                 None => self.pause(self.eased(INTERVAL)).await,
             }
@@ -302,8 +327,7 @@ impl<S: State> Service<S> {
 
     async fn announce_version(&self) {
         let (own, version) = (self.node.id(), self.agreement.version);
-        let known = self.with_replica(|it| it.state().bookkeeping().version_of(own));
-        if known != Some(version)
+        if self.version_of(own) != Some(version)
             && self.has_own_copy()
             && self.node.leader(self.group).is_some()
             && let Outcome::Done(_) =
@@ -316,27 +340,57 @@ impl<S: State> Service<S> {
         }
     }
 
+    /// Logs each member whose answers or events differ, unless it is among the `known` ones.
+    fn report_dissenters(&self, known: &mut Vec<(NodeId, u64)>) {
+        let all = self.bridge.dissenters();
+        for (peer, version) in all.iter().filter(|it| !known.contains(it)) {
+            tracing::error!(
+                peer = peer.0,
+                version,
+                "a peer's answers or events differ from this member's, so `apply` is not \
+                 deterministic or differs between their releases"
+            );
+            self.note_change();
+        }
+        *known = all;
+    }
+
+    /// Writes this member's results at the last comparison to the log, if the comparison is after
+    /// the index `vouched`. That is the leader's task, unless the leader runs a later version.
+    async fn vouch(&self, leads: bool, vouched: &mut u64) {
+        let (own, version) = (self.node.id(), self.agreement.version);
+        let of_leader = self.node.leader(self.group).and_then(|it| self.version_of(it));
+        if (leads || of_leader > Some(version))
+            && !self.bridge.is_wrong()
+            && let Some((index, summary)) = self.bridge.summary_after(*vouched)
+        {
+            let request = Request::Vouch(own, version, &summary).encode();
+            if let Outcome::Done(_) = self.node.write(self.group, &[], request).await {
+                *vouched = index;
+            }
+        }
+    }
+
     /// Makes every member compute a digest, if commands have been applied since the last comparison
-    /// or a member has no digest yet. `last` holds the time and the log index of the last
-    /// comparison. If a comparison must wait for its interval, returns how long.
-    async fn begin_comparison(&self, last: &mut (Instant, Option<LogIndex>)) -> Option<Duration> {
+    /// or a member has no digest yet. `last` holds the time of the last comparison. If a comparison
+    /// must wait for its interval, returns how long.
+    async fn begin_comparison(&self, last: &mut Instant) -> Option<Duration> {
         let interval =
             self.agreement.compare_interval.max(DIGEST_SPACING * self.bridge.digest_cost());
-        let applied = self.with_replica(|it| it.state().applied()).filter(|_| self.gives_digests());
         let is_awaited = {
             let (notes, members) = (self.agreement.notes.borrow(), self.applied_members());
             notes.iter().any(|(&node, (note, at))| {
                 note.awaits_comparison && at.elapsed() < NOTE_LIFE && members.member(node).is_some()
             })
         };
-        let before = applied.filter(|&it| is_awaited || Some(it) != last.1)?;
-        if let Some(due_in) = interval.checked_sub(last.0.elapsed()) {
+        if !self.agreement.gives_digests || (self.bridge.is_compared() && !is_awaited) {
+            return None;
+        }
+        if let Some(due_in) = interval.checked_sub(last.elapsed()) {
             return Some(due_in);
         }
         self.node.write_here(self.group, Request::Compare.encode()).await;
-        // Do not read the applied index again: commands that were applied in the meantime need
-        // another comparison.
-        *last = (Instant::now(), Some(before.next()));
+        *last = Instant::now();
         None
     }
 }

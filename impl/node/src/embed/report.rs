@@ -120,7 +120,8 @@ pub struct Peer {
     /// The [version](super::Config::version) of the application that the member last announced.
     pub version: u64,
     /// Whether the member's state had the same [digest](super::StateMachine::digest) as the
-    /// reporting member's when the two were last compared. This is `None` if they have not been
+    /// reporting member's when the two were last compared. It stays false once their
+    /// answers or events have differed, until the member has another version. This is `None` if they have not been
     /// compared, and for the reporting member itself.
     pub agrees: Option<bool>,
 }

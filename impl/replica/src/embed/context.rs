@@ -15,13 +15,16 @@ pub struct Context {
     pub(super) has_timers: bool,
     pub(super) events: Vec<Vec<u8>>,
     pub(super) timers: Vec<(SystemTime, Vec<u8>)>,
+    /// A hash of a typed command's events and answer. It stays 0 for a machine on bytes.
+    pub(super) outputs: u64,
 }
 
 impl Context {
     /// Creates a context, for example to call `apply` in a unit test.
     #[must_use]
     pub fn new(index: u64, now: SystemTime, version: u64) -> Self {
-        Self { index, now, version, has_timers: true, events: Vec::new(), timers: Vec::new() }
+        let (events, timers, outputs) = Default::default();
+        Self { index, now, version, has_timers: true, events, timers, outputs }
     }
 
     /// Returns the command's index. It grows with each command, though not always by one, so it can

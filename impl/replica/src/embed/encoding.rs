@@ -127,6 +127,9 @@ pub enum Request<'a> {
     Found([u8; 16]),
     /// A write that records which application version a member runs.
     Announce(NodeId, u64),
+    /// An announcement that also holds the member's results at a comparison, which every member
+    /// checks against its own. A library that does not know it takes it for a plain announcement.
+    Vouch(NodeId, u64, &'a [u8]),
     /// A write that makes every member compute a digest of its state.
     Compare,
     /// A write that changes a member's intended role or its address. The set holds the founders,
@@ -165,6 +168,9 @@ impl<'a> Request<'a> {
             }
             Self::Found(cluster) => out.u8(9).rest(&cluster),
             Self::Announce(node, version) => out.u8(10).u64(node.0).u64(version),
+            Self::Vouch(node, version, summary) => {
+                out.u8(10).u64(node.0).u64(version).rest(summary)
+            }
             Self::Compare => out.u8(11),
             Self::Amend(founders, node, amendment) => {
                 amendment.encode(out.u8(12).set(founders).u64(node.0))
@@ -207,6 +213,7 @@ impl<'a> Request<'a> {
             Self::Batch(..)
             | Self::Found(_)
             | Self::Announce(..)
+            | Self::Vouch(..)
             | Self::Compare
             | Self::Amend(..) => THIRD_VERSION,
             Self::Fire(_) | Self::Migrate(_) | Self::Leap(_) | Self::ReadIndex => FOURTH_VERSION,
@@ -274,7 +281,10 @@ impl<'a> Request<'a> {
                 Self::Batch(id, Commands { required, count, items: Items(body.0) })
             }
             9 => Self::Found(body.0.try_into().ok()?),
-            10 => Self::Announce(NodeId(body.u64()?), body.u64()?),
+            10 => match (NodeId(body.u64()?), body.u64()?, body.0) {
+                (node, version, []) => Self::Announce(node, version),
+                (node, version, summary) => Self::Vouch(node, version, summary),
+            },
             11 => Self::Compare,
             12 => Self::Amend(body.set()?, NodeId(body.u64()?), Amendment::decode(body)?),
             _ => return None,

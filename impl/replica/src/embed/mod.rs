@@ -22,6 +22,7 @@
 //! | `identity` | the id that distinguishes a cluster from an earlier one with the same settings |
 //! | `caller` | the client's side of a session |
 //! | `bridge` | local, unreplicated data that the state passes to the member that runs it |
+//! | `summary` | what a member has computed up to a comparison, for the other members to check |
 //! | `bookkeeping` | the library's own replicated state, and its image in the store |
 //! | `backup` | the backup file, and the first snapshot of a cluster that is created from a backup |
 //! | `state` | the adapter for a machine in memory |
@@ -44,6 +45,7 @@ mod on_disk;
 mod replay;
 mod sessions;
 mod state;
+mod summary;
 pub mod typed;
 mod workers;
 

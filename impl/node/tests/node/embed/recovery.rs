@@ -1,7 +1,7 @@
 //! The recovery from a lost majority.
 
-use crate::embed::{Site, assert_refused, first_start, report_when, start};
-use ringleader_node::embed::{Member, Role};
+use crate::embed::{Site, TIMEOUT, assert_refused, first_start, report_when, start};
+use ringleader_node::embed::{Member, Role, Watched};
 
 fn ids(member: &Member) -> Vec<u64> {
     member.membership().wait().unwrap().into_keys().collect()
@@ -17,10 +17,13 @@ fn a_survivor_goes_on_alone_and_a_lost_member_that_returns_keeps_its_data() {
     drop(survivor);
     zero.apply(" lost").wait().unwrap();
     zero.query_local("").wait().unwrap();
+    let seen = zero.take_snapshot().wait().unwrap();
     drop((zero, one));
 
     let survivor = site.restart(2);
     survivor.recover_alone().wait().unwrap();
+    let resumed = survivor.watch(seen + 100).recv().wait_timeout(TIMEOUT);
+    assert!(matches!(resumed, Some(Ok(Watched::Skipped(_)))), "{resumed:?}");
     survivor.recover_alone().wait().unwrap();
     assert_eq!(
         (ids(&survivor), survivor.query("all").wait().unwrap()),

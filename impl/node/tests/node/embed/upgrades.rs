@@ -50,6 +50,9 @@ struct Queue {
     /// Makes this copy skip every `Push`.
     #[serde(skip)]
     is_faulty: bool,
+    /// What this copy adds to each answer.
+    #[serde(skip)]
+    offset: usize,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -75,11 +78,15 @@ impl StateMachine for Queue {
             Command::Purge => (self.purges, self.jobs) = (self.purges + 1, Vec::new()),
             Command::Careless | Command::Poison => {}
         }
-        Ok(self.jobs.len())
+        Ok(self.jobs.len() + self.offset)
     }
 
     fn query(&self, (): ()) -> Vec<String> {
         self.jobs.clone()
+    }
+
+    fn restored(&mut self, previous: Self) {
+        (self.is_faulty, self.offset) = (previous.is_faulty, previous.offset);
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the guide shows this method")]
@@ -191,6 +198,35 @@ fn a_member_whose_state_differs_from_the_majority_stops() {
     assert!(std::fs::read_to_string(&marker).unwrap().contains("the members [0, 1]"));
     std::fs::remove_file(marker).unwrap();
     assert_eq!(restart().unwrap().query_stale(&()).wait(), Ok(Vec::new()));
+}
+
+#[test]
+fn a_release_that_applies_a_command_differently_stops_and_can_be_rolled_back() {
+    let site = initialized(3);
+    let [zero, one, two] = [0, 1, 2].map(|id| old(&site, id).unwrap());
+    report_when(&zero, |it| it.cluster_version == 1);
+    drop(two);
+    let careless = Queue { is_faulty: true, ..Queue::default() };
+    let two = Member::start(site.config(2).version(2), careless).unwrap();
+    // A member of the old release saves its state as soon as the upgrade begins.
+    report_when(&zero, |it| it.snapshot > 0);
+    two.transfer_leadership(2).wait().unwrap();
+    assert_eq!(one.apply(&OldCommand::Push("a".into())).wait().map(drop), Ok(()));
+    let failure = two.stopped().wait().unwrap_err().to_string();
+    assert!(failure.contains("has another state than version 1 had"), "{failure}");
+    assert_eq!(old(&site, 2).unwrap().query_local(&()).wait().unwrap(), ["a"]);
+}
+
+#[test]
+fn answers_that_differ_are_reported_although_the_states_are_equal() {
+    let site = initialized(2);
+    let [zero, one] = [0, 1].map(|id| {
+        let config = site.config(id).compare_interval(Duration::ZERO).priority((1 - id).into());
+        Member::start(config, Queue { offset: id.into(), ..Queue::default() }).unwrap()
+    });
+    report_when(&one, |it| it.leader == Some(0) && it.members[&0].agrees == Some(true));
+    zero.apply(&push("a")).wait().unwrap();
+    report_when(&one, |it| it.members[&0].agrees == Some(false));
 }
 
 #[tokio::test]

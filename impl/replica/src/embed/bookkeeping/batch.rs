@@ -100,15 +100,17 @@ impl Bookkeeping {
             drop(self.require(version, &mut run)?);
             Verdict::Own
         } else if request == Request::Compare {
-            // A machine that is already past this entry cannot compute the digest for it. Nor can
-            // a later release, whose state has another form until it has migrated.
-            run.wants_digest = run.index > self.held && self.bridge.version == run.version;
+            // A machine that is already past this entry cannot compute the digest for it.
+            run.wants_digest = run.index > self.held;
             Verdict::Own
         } else {
             return Ok(None);
         };
         if !items.is_empty() {
             (run.left, run.commands) = (items.len(), items.into());
+        }
+        if run.index <= self.held {
+            self.bridge.note_missed_outputs();
         }
         let mut progress = Progress { entry, verdict, run, timers, answers };
         while progress.run.index <= self.held
@@ -157,11 +159,13 @@ impl Bookkeeping {
     pub(in crate::embed) fn absorb(&mut self, ran: Ran) {
         let mut progress = self.progress.take().expect("the entry has begun");
         let run = &mut progress.run;
+        if run.wants_digest {
+            self.bridge.note_comparison((run.index, run.version), ran.digest);
+        } else {
+            self.bridge.note_change(ran.outputs);
+        }
         (run.left, run.migration, run.wants_digest) = (ran.left, None, false);
         self.timeline.version = run.version;
-        if let Some((digest, cost)) = ran.digest {
-            self.bridge.note_digest(run.index, digest, cost);
-        }
         run.index += ran.count as u64;
         progress.answers.append(ran.answers);
         for timer in progress.timers.drain(..ran.count.min(progress.timers.len())) {

@@ -196,7 +196,11 @@ impl Bookkeeping {
                 | Request::Migrate(_)
                 | Request::Compare,
             ) => self.finish(),
-            Some(Request::Leap(_)) => respond(Ok(())),
+            Some(Request::Leap(index)) => {
+                // The commands that a lost history had at lower indexes may be undone.
+                self.bridge.feed.skip_to(index.max(self.held() + 1));
+                respond(Ok(()))
+            }
             Some(Request::Register(id, address)) => respond(self.members.register(id, address)),
             Some(Request::Retire(id)) => respond(self.members.retire(id)),
             Some(Request::Edit(edit)) => respond(self.members.edit(entry, edit)),
@@ -208,6 +212,11 @@ impl Bookkeeping {
                 respond(Ok(()))
             }
             Some(Request::Announce(node, version)) => {
+                self.facts.announce(&self.members, node, version);
+                respond(Ok(()))
+            }
+            Some(Request::Vouch(node, version, summary)) => {
+                self.bridge.check((node, version), summary)?;
                 self.facts.announce(&self.members, node, version);
                 respond(Ok(()))
             }

@@ -4,6 +4,7 @@ use crate::embed::application::{Application, apply_batch};
 use crate::embed::context::{Context, time_of};
 use crate::embed::encoding::{ANSWERS_BYTES_MAX, Items, Response};
 use crate::embed::keeper::Errand;
+use crate::embed::summary::Form;
 use crate::state::StateError;
 use ringleader_wire::Command;
 use std::ops::RangeInclusive;
@@ -92,8 +93,10 @@ pub(in crate::embed) struct Ran {
     pub(super) count: usize,
     pub(super) answers: Answers,
     pub(super) left: usize,
-    /// The digest, and the time that it took.
-    pub(super) digest: Option<(u64, Duration)>,
+    /// The sum of the contexts' hashes of outputs.
+    pub(super) outputs: u64,
+    /// The digest, its form, and the time that it took.
+    pub(super) digest: Option<(u64, Option<Box<Form>>, Duration)>,
 }
 
 impl Run {
@@ -119,7 +122,8 @@ impl Run {
         let (mut rest, began, now) = (self.rest(), Instant::now(), time_of(self.time));
         if self.wants_digest {
             // A machine whose `digest` fails only misses this comparison.
-            ran.digest = machine.digest().ok().flatten().map(|it| (it, began.elapsed()));
+            let (digest, form) = Form::of(|| machine.digest());
+            ran.digest = digest.ok().flatten().map(|it| (it, form, began.elapsed()));
         }
         let context_at = |index| {
             let mut context = Context::new(index, now, self.version);
@@ -153,6 +157,7 @@ impl Run {
 
 impl Ran {
     fn keep(&mut self, context: Context) {
+        self.outputs = self.outputs.wrapping_add(context.outputs);
         if !context.events.is_empty() || !context.timers.is_empty() {
             self.effects.push(context);
         }

@@ -20,7 +20,7 @@ const MARK: u8 = 0xc1;
 
 /// The nesting limit (exclusive) for commands, queries and answers. A deeper value might overflow
 /// the stack of a member's thread.
-const DEPTH_MAX: usize = 256;
+pub(super) const DEPTH_MAX: usize = 256;
 
 /// The nesting limit (exclusive) for the state. No snapshot is written of a deeper state.
 pub(super) const STATE_DEPTH_MAX: usize = 1024;
@@ -106,7 +106,16 @@ fn encode_within(
         bytes.extend(expected.to_le_bytes());
         Ok(bytes)
     };
-    write(Format::MessagePack).or_else(|error| write(Format::Json).map_err(|_| error))
+    write(Format::MessagePack).or_else(|first| {
+        write(Format::Json).map_err(|second| match (first.to_string(), second.to_string()) {
+            (first, second) if first == second => first.into(),
+            // Each format may fail at another part, although both parts survive on their own.
+            (first, second) => {
+                format!("no format keeps all of it; in MessagePack, {first}; in JSON, {second}")
+                    .into()
+            }
+        })
+    })
 }
 
 /// The inverse of [`encode`].

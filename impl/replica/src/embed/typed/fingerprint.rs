@@ -2,9 +2,11 @@
 //!
 //! The order within a sequence or a map does not count, because equal `HashSet`s and `HashMap`s
 //! iterate in different orders. Only a digest counts the order of the collections in [`LISTS`].
-//! Members compare digests across releases of the library, so the arithmetic must not change.
+//! Members compare digests across releases of the library, so the arithmetic must not change. A
+//! digest also notes the [`Form`] of the value.
 
 use crate::embed::machine::BoxError;
+use crate::embed::summary::Form;
 use serde::Serialize;
 use serde::ser::{self, Error as _};
 use std::any::type_name;
@@ -26,13 +28,14 @@ const LISTS: [&str; 4] = [
 /// Fails if the value is nested `levels` or more levels deep. The walk stops at that depth, so no
 /// value can overflow the stack.
 pub(super) fn fingerprint(value: &impl Serialize, levels: usize) -> Result<u64, BoxError> {
-    Ok(value.serialize(Walk { depth: 0, levels, is_exact: true, is_in_some: false })?)
+    Ok(value.serialize(Walk { levels, is_exact: true, ..Walk::default() })?)
 }
 
 /// Hashes a state like [`fingerprint`], but leaves out types, and fields that are zero or empty.
 /// A release that only adds such a field thus keeps its digests.
 pub(super) fn digest(value: &impl Serialize, levels: usize) -> Result<u64, BoxError> {
-    Ok(value.serialize(Walk { depth: 0, levels, is_exact: false, is_in_some: false })?)
+    Form::note(0, true);
+    Ok(value.serialize(Walk { levels, ..Walk::default() })?)
 }
 
 /// Combines two hashes in order, with the finalizer of `SplitMix64`.
@@ -50,7 +53,7 @@ pub(super) fn hash(bytes: impl AsRef<[u8]>) -> u64 {
     (bytes.len() as u64) << 32 | u64::from(crc32c::crc32c(bytes))
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Walk {
     /// The number of arrays and maps around the current position in the encoding. The walk fails
     /// when this reaches `levels`.
@@ -59,6 +62,8 @@ struct Walk {
     is_exact: bool,
     /// Whether a `Some` begins at this place in the encoding.
     is_in_some: bool,
+    /// A hash of the way to the current position from the nearest named type. Only a digest has it.
+    place: u64,
 }
 
 impl Walk {
@@ -71,6 +76,26 @@ impl Walk {
         Ok(Self { depth, is_in_some: false, ..self })
     }
 
+    /// Returns the walk one step further down, and notes that place.
+    fn at(self, step: u64, is_used: bool) -> Self {
+        if self.is_exact {
+            return self;
+        }
+        let place = mix(self.place, step);
+        Form::note(place, is_used);
+        Self { place, ..self }
+    }
+
+    /// Hashes a part of a container. A `str` is how serde passes a name as a value: the tag of a
+    /// variant, or a field beside a flattened one. So that text is a place of its own.
+    fn part<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
+        let hash = value.serialize(self)?;
+        if is_name::<T>() {
+            self.at(hash, true);
+        }
+        Ok(hash)
+    }
+
     /// Adds the type of a value to its hash, if types count.
     fn typed(self, kind: u64, hash: u64) -> u64 {
         if self.is_exact { mix(kind, hash) } else { hash }
@@ -78,8 +103,18 @@ impl Walk {
 
     fn begin(self, levels: usize, name: &str, variant: &str) -> Result<Contents, Error> {
         let seed = if self.is_exact { mix(hash(name), hash(variant)) } else { hash(variant) };
-        Ok(Contents { walk: self.enter(levels)?, seed, hash: 0, key: 0, is_map: false })
+        let mut walk = self.enter(levels)?;
+        if !self.is_exact {
+            walk = walk.at(seed ^ 1, seed != 0);
+            let is_named = name.starts_with(char::is_alphabetic);
+            walk.place = mix(if is_named { seed } else { walk.place }, hash(name));
+        }
+        Ok(Contents { walk, seed, hash: 0, key: 0, field: 0, is_map: false })
     }
+}
+
+fn is_name<T: ?Sized>() -> bool {
+    type_name::<T>() == "str"
 }
 
 /// Generates the serializer methods for scalar values. Each has a number for its type, and
@@ -87,7 +122,10 @@ impl Walk {
 macro_rules! leaves {
     ($($kind:literal $method:ident($value:ident: $type:ty) $bits:expr;)*) => {$(
         fn $method(self, $value: $type) -> Result<u64, Error> {
-            Ok(self.typed($kind, $bits))
+            let bits = $bits;
+            // Integers of up to 64 bits have the same digest whatever their types.
+            self.at(if matches!($kind, 5..=8 | 10..=13) { 0 } else { $kind }, bits != 0);
+            Ok(self.typed($kind, bits))
         }
     )*};
 }
@@ -133,7 +171,7 @@ impl ser::Serializer for Walk {
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<u64, Error> {
         // Nested options add no level to the encoding. Count them anyway, because a type can
         // recurse through options alone.
-        let inner = Self { is_in_some: true, ..self.enter(self.is_in_some.into())? };
+        let inner = Self { is_in_some: true, ..self.enter(self.is_in_some.into())?.at(19, true) };
         Ok(mix(19, value.serialize(inner)?))
     }
 
@@ -177,7 +215,7 @@ impl ser::Serializer for Walk {
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<u64, Error> {
         let is_list = !self.is_exact && LISTS.iter().any(|it| type_name::<I>().starts_with(it));
-        let mut contents = self.serialize_seq(None)?;
+        let mut contents = self.begin(1, if is_list { "[;]" } else { "[]" }, "")?;
         for element in elements {
             contents.element(&element)?;
             if is_list {
@@ -241,33 +279,40 @@ struct Contents {
     hash: u64,
     /// The hash of the last key of a map.
     key: u64,
+    /// The same, if that key is the name of a field, and otherwise `is_map` as a number.
+    field: u64,
     /// Whether the keys are data, and not the names of fields.
     is_map: bool,
 }
 
 impl Contents {
     fn in_order<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        let value = value.serialize(self.walk)?;
         self.key += 1;
-        self.add(self.key, value);
-        Ok(())
+        self.add((self.key, self.key), value)
     }
 
     fn named<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
-        let value = value.serialize(self.walk)?;
-        self.add(hash(name), value);
-        Ok(())
+        let name = hash(name);
+        self.add((name, name), value)
     }
 
     fn element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        self.hash = self.hash.wrapping_add(mix(0, value.serialize(self.walk)?));
+        self.hash = self.hash.wrapping_add(mix(0, self.walk.at(0, true).part(value)?));
         Ok(())
     }
 
-    fn add(&mut self, key: u64, value: u64) {
+    /// Adds a value with the hash of its key, and with the step that leads to its place.
+    fn add<T: Serialize + ?Sized>(
+        &mut self,
+        (key, step): (u64, u64),
+        value: &T,
+    ) -> Result<(), Error> {
+        let value = self.walk.at(step, self.is_map).part(value)?;
         if value != 0 || self.is_map {
+            self.walk.at(step, true);
             self.hash = self.hash.wrapping_add(mix(mix(0, key), value));
         }
+        Ok(())
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "each caller returns this result")]
@@ -308,14 +353,13 @@ impl ser::SerializeMap for Contents {
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        self.key = key.serialize(self.walk)?;
+        self.key = key.serialize(Walk { place: !self.walk.place, ..self.walk })?;
+        self.field = if is_name::<T>() { self.key } else { self.is_map.into() };
         Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-        let value = value.serialize(self.walk)?;
-        self.add(self.key, value);
-        Ok(())
+        self.add((self.key, self.field), value)
     }
 
     fn end(self) -> Result<u64, Error> {

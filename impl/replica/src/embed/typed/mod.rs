@@ -14,7 +14,7 @@ pub use codec::{are_equal, decode, encode, restate, with_small_states};
 
 use super::context;
 use super::machine::{self, BoxError, Frozen, Halt, Records};
-use codec::{STATE_DEPTH_MAX, decode_state, encode_state};
+use codec::{DEPTH_MAX, STATE_DEPTH_MAX, decode_state, encode_state};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::marker::PhantomData;
@@ -108,7 +108,8 @@ impl<'a, M: StateMachine> Context<'a, M> {
 
     /// See [`context::Context::emit`]. If the event cannot be encoded, watchers get an error.
     pub fn emit(&mut self, event: &M::Event) {
-        self.0.emit(output(Ok(event)));
+        let event = compared_output(self.0, event);
+        self.0.emit(event);
     }
 
     /// See [`context::Context::wake_at`].
@@ -136,7 +137,8 @@ pub struct DiskContext<'a, M>(&'a mut context::Context, PhantomData<fn(M)>);
 impl<M: DiskStateMachine> DiskContext<'_, M> {
     /// See [`Context::emit`].
     pub fn emit(&mut self, event: &M::Event) {
-        self.0.emit(output(Ok(event)));
+        let event = compared_output(self.0, event);
+        self.0.emit(event);
     }
 }
 
@@ -206,7 +208,8 @@ impl<M: DiskStateMachine> Batch<'_, M> {
         mut apply: impl FnMut(&mut DiskContext<'_, M>, M::Command) -> Result<M::Answer, BoxError>,
     ) -> Result<u64, BoxError> {
         self.0.run(|cx, command| {
-            Ok(output(Ok(&apply(&mut DiskContext(cx, PhantomData), decode_command(command)?)?)))
+            let answer = apply(&mut DiskContext(cx, PhantomData), decode_command(command)?)?;
+            Ok(compared_output(cx, &answer))
         })
     }
 }
@@ -229,6 +232,16 @@ fn output<T: Serialize + DeserializeOwned>(result: Result<&T, BoxError>) -> Vec<
         }
         Err(error) => [&[FAILURE], error.to_string().as_bytes()].concat(),
     }
+}
+
+/// Encodes an answer or an event, and adds it to the hash that the members compare.
+fn compared_output<T: Serialize + DeserializeOwned>(
+    cx: &mut context::Context,
+    value: &T,
+) -> Vec<u8> {
+    let digest = fingerprint::digest(value, DEPTH_MAX).unwrap_or_default();
+    cx.outputs = fingerprint::mix(cx.outputs ^ cx.index(), digest);
+    output(Ok(value))
 }
 
 /// Decodes an answer, a reply or an event of [`Encoded`].
@@ -257,7 +270,8 @@ fn decode_query<Q: Serialize + DeserializeOwned>(query: &[u8]) -> Result<Q, BoxE
 
 impl<M: StateMachine> machine::StateMachine for Encoded<M> {
     fn apply(&mut self, cx: &mut context::Context, command: &[u8]) -> Result<Vec<u8>, Halt> {
-        Ok(output(Ok(&self.0.apply(&mut Context::new(cx), decode_command(command)?)?)))
+        let answer = self.0.apply(&mut Context::new(cx), decode_command(command)?)?;
+        Ok(compared_output(cx, &answer))
     }
 
     fn migrate(

@@ -2,6 +2,7 @@
 
 use super::codec::{are_equal, decode, encode, restate};
 use super::fingerprint::digest;
+use crate::embed::summary::{Form, Summary};
 use rand_xoshiro::Xoshiro256PlusPlus as Random;
 use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use serde::de::DeserializeOwned;
@@ -305,6 +306,53 @@ fn values_and_digests_keep_their_bytes() {
     let grown = |fee| digest(&Grown { name: "a".into(), ttl: Some(7), fee }, 9).unwrap();
     assert_eq!([digest(&old, 9).unwrap(), grown(0)], [17_473_631_907_669_744_675; 2]);
     assert_ne!(grown(0), grown(1));
+}
+
+#[test]
+fn another_state_differs_from_a_summary_and_another_form_of_the_state_does_not() {
+    fn summary(state: &impl Serialize) -> Summary {
+        let (digest, form) = Form::of(|| digest(state, 9).unwrap());
+        Summary { index: 7, digest, outputs: 0, form }
+    }
+    /// Expands to a state with one item, whose type is always called `Item`.
+    macro_rules! state {
+        ($(#[$serde:meta])* $kind:ident $body:tt, $value:expr) => {{
+            #[derive(Serialize)]
+            $(#[$serde])*
+            $kind Item $body
+            summary(&BTreeMap::from([("key".to_owned(), $value)]))
+        }};
+    }
+    let differs = |new: &Summary, old: &Summary| new.compare(&old.encode()).unwrap().in_state;
+    let old = state!(struct { n: u32, list: Vec<u8> }, Item { n: 1, list: vec![1, 2] });
+    for other_state in [
+        summary(&BTreeMap::<String, ()>::new()),
+        state!(struct { n: u64, list: Vec<u8> }, Item { n: 2, list: vec![1, 2] }),
+        state!(struct { n: u32, list: Vec<u8>, new: u8 }, Item { n: 1, list: vec![2, 1], new: 0 }),
+    ] {
+        assert!(differs(&other_state, &old));
+    }
+    for other_form in [
+        state!(struct { renamed: u32, list: Vec<u8> }, Item { renamed: 1, list: vec![1, 2] }),
+        state!(struct { n: u32, list: Vec<u8>, new: u8 }, Item { n: 1, list: vec![1, 2], new: 5 }),
+        state!(struct { n: Option<u32>, list: Vec<u8> }, Item { n: Some(1), list: vec![1, 2] }),
+        state!(struct { n: f64, list: Vec<u8> }, Item { n: 1.0, list: vec![1, 2] }),
+        state!(struct { n: u32, list: HashSet<u8> }, Item { n: 1, list: [1, 2].into() }),
+    ] {
+        assert!(other_form.digest != old.digest && !differs(&other_form, &old));
+    }
+    let tagged = state!(#[serde(tag = "kind")] enum { A { n: u8 } }, Item::A { n: 1 });
+    assert!(differs(
+        &state!(#[serde(tag = "kind")] enum { A { n: u8 } }, Item::A { n: 2 }),
+        &tagged
+    ));
+    assert!(!differs(
+        &state!(#[serde(tag = "kind")] enum { B { n: u8 } }, Item::B { n: 1 }),
+        &tagged
+    ));
+    assert!(!differs(&state!(enum { B }, Item::B), &state!(enum { A }, Item::A)));
+    // Logs hold summaries, so neither their layout nor the places may change.
+    assert_eq!((old.encode().len(), crc32c::crc32c(&old.encode())), (280, 0));
 }
 
 #[test]
