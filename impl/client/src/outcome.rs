@@ -124,7 +124,10 @@ pub struct Reason {
 impl Reason {
     /// Returns whether a refusal is transient, so that the same request may succeed later.
     pub(crate) fn is_passing(&self) -> bool {
-        matches!(self.code.as_str(), "not connected" | "congested" | "ServiceUnavailableException")
+        matches!(
+            self.code.as_str(),
+            "not connected" | "congested" | "ServiceUnavailableException" | "ThrottlingException"
+        )
     }
 
     pub(crate) fn new(code: impl Into<String>, message: impl fmt::Display) -> Self {

@@ -5,8 +5,8 @@ use ringleader_core::group::Change;
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_protocols::host::{GroupId, NodeId, PeerId, PeerList};
 use ringleader_protocols::recovery::Force;
-use ringleader_replica::Event;
 use ringleader_replica::host::AssignRefusal;
+use ringleader_replica::{Event, StateError};
 use ringleader_storage::wal::WriteError;
 use ringleader_wire::Command;
 use ringleader_wire::frame::{Frame, Incarnation};
@@ -29,6 +29,8 @@ pub(crate) enum Input {
     /// A peer has replaced its connection to this node, so any answers in transit on the old
     /// connection are lost.
     PeerRedialed(NodeId),
+    /// The long read of the request with this number has ended.
+    LongRead(u64, LongReadEnd),
     /// The log could not be trimmed.
     Untrimmed(WriteError),
     /// A request to assign a peer list to a group.
@@ -57,6 +59,22 @@ pub(crate) enum Input {
     Stop,
 }
 
+/// How a long read ends. It is `None` if the read got no turn in time.
+pub(crate) type LongReadEnd = Result<Option<ringleader_replica::Outcome>, StateError>;
+
+tokio::task_local! {
+    /// A number for the client on whose behalf a task sends requests. Clients with different
+    /// numbers take turns with their long reads.
+    pub static CLIENT: u64;
+}
+
+/// Who has sent a request. All the clients of another node count as one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Client {
+    Local(u64),
+    Peer(NodeId),
+}
+
 /// A frame from a peer.
 #[derive(Debug)]
 pub(crate) enum Arrived {
@@ -76,6 +94,8 @@ pub(crate) struct Request {
     pub(crate) hints: Option<Rc<[NodeId]>>,
     /// The time at which the client began to send the request to the driver.
     pub(crate) sent: Instant,
+    /// The sender's [`CLIENT`], or 0 if it has none.
+    pub(crate) client: u64,
 }
 
 /// The kind of a request.

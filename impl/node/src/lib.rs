@@ -114,6 +114,7 @@ pub use clock::Skew;
 pub use driver::CRASH_DUMP_LABEL;
 pub use driver::Impairments;
 pub use error::NodeError;
+pub use input::CLIENT;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};

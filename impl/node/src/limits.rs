@@ -164,6 +164,20 @@ pub(crate) const NO_REPLICA_MAX: Duration = Duration::from_millis(300);
 /// down the client, which would otherwise retry at once.
 pub(crate) const BEHIND_MAX: Duration = Duration::from_millis(500);
 
+/// The number of long reads, such as pages of scans, that a node works on at once, in all and for
+/// one table. The second is small because each of them can keep a core busy.
+pub(crate) const LONG_READS_MAX: usize = 16;
+pub(crate) const LONG_READS_PER_TABLE: usize = 2;
+
+/// While a node has short requests, a long read keeps its turn for this many times as long as it
+/// has worked, so that the next one waits. The pause is bounded, so that no long read starves.
+pub(crate) const LONG_READ_PAUSE_FACTOR: u32 = 4;
+pub(crate) const LONG_READ_PAUSE_MAX: Duration = Duration::from_millis(50);
+
+/// How long a long read waits for its turn before it is refused. That leaves it time to finish
+/// within [`REQUEST_TIMEOUT`].
+pub(crate) const LONG_READ_WAIT_MAX: Duration = Duration::from_secs(3);
+
 /// The number of nodes that a request tries in a row before it waits for `ROUTE_RETRY_INTERVAL`.
 pub(crate) const HOPS_MAX: usize = 8;
 

@@ -75,8 +75,8 @@ pub enum RefusedBecause {
     /// None of the nodes that were asked holds a replica of the group.
     #[error("no node that was asked holds a replica of the group")]
     NoReplica,
-    /// The leader's node takes no writes until its store has caught up.
-    #[error("the leader's store is behind; retry later")]
+    /// The leader takes no writes until its store has caught up, or a long read got no turn in time.
+    #[error("the store is behind with its work; retry later")]
     Behind,
     /// The command adds data, and the disk of this member of the group is full.
     #[error(

@@ -7,7 +7,8 @@
 
 use crate::action::Outcome;
 use crate::limits::{
-    APPLY_ENTRIES_MAX, PREFETCH_AHEAD, PREFETCH_ENTRIES, UNAPPLIED_ENTRY_OVERHEAD,
+    APPLY_ENTRIES_MAX, PREFETCH_AHEAD, PREFETCH_ENTRIES, UNAPPLIED_BYTES_MAX,
+    UNAPPLIED_ENTRY_OVERHEAD, UNAPPLIED_TIME_MAX,
 };
 use crate::replica::{Asked, Open, Replica};
 use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
@@ -35,6 +36,10 @@ pub(crate) struct Applying {
     pub(crate) unapplied_bytes: usize,
     /// A moving average of the size of an entry.
     pub(crate) entry_bytes: usize,
+    /// When the next entry first had to wait, for the disk or for a computation.
+    waits_since: Option<Tick>,
+    /// A moving average of how long an entry waits, in microseconds.
+    entry_wait: u64,
     /// The new groups that applied entries have forked off. The host takes them after each call.
     pub(crate) forks: Vec<Fork>,
 }
@@ -84,9 +89,9 @@ impl<S: ReplicatedState> Replica<S> {
         }
         if self.can_apply() {
             let limit = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
-            self.apply_next(&mut more)?;
+            self.apply_next(now, &mut more)?;
             while self.applied < limit && !self.applying.is_pending && more() {
-                self.apply_next(&mut more)?;
+                self.apply_next(now, &mut more)?;
             }
             let upto = self.applied;
             let peers = self.group.voters().iter().chain(self.group.learner());
@@ -120,6 +125,15 @@ impl<S: ReplicatedState> Replica<S> {
         let Applying { is_pending, is_paused, waiting_reads, .. } = &self.applying;
         let is_held_up = (*is_pending || *is_paused) && self.applied < self.apply_upto;
         is_held_up || !waiting_reads.is_empty() || self.snapshots.is_pending()
+    }
+
+    /// Returns whether the unapplied entries take too much memory, or would take too long at the
+    /// recent pace. A new write would then time out, with an unknown outcome.
+    pub(crate) fn has_backlog(&self) -> bool {
+        let last = self.group.log().last().0 + self.writes.len() as u64;
+        let entries = last.saturating_sub(self.applied.0);
+        self.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX
+            || entries.saturating_mul(self.applying.entry_wait) > UNAPPLIED_TIME_MAX.0
     }
 
     fn can_apply(&self) -> bool {
@@ -157,7 +171,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.state.set_members(logged.unwrap_or_else(|| self.group.first_members()));
     }
 
-    fn apply_next(&mut self, more: &mut impl FnMut() -> bool) -> Result<(), StateError> {
+    fn apply_next(&mut self, now: Tick, more: &mut impl FnMut() -> bool) -> Result<(), StateError> {
         let index = self.applied.next();
         let entry = self.group.log().entry(index).expect("entries are held until applied");
         match &entry.payload {
@@ -178,6 +192,7 @@ impl<S: ReplicatedState> Replica<S> {
                 };
                 if unless_pending(applied)?.is_none() {
                     self.applying.is_pending = true;
+                    self.applying.waits_since.get_or_insert(now);
                     self.applying.prefetch_upto = LogIndex(index.0 + PREFETCH_ENTRIES);
                     return Ok(());
                 }
@@ -187,6 +202,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
         let unapplied = &mut self.applying.unapplied_bytes;
         *unapplied = unapplied.saturating_sub(bytes_of(&entry));
+        let waited = self.applying.waits_since.take().map_or(0, |it| now.0.saturating_sub(it.0));
+        self.applying.entry_wait = (7 * self.applying.entry_wait + waited) / 8;
         self.applied = index;
         self.stored.keep(index, entry);
         Ok(())

@@ -81,5 +81,5 @@ mod write_pause;
 pub use action::{Action, Event, LogRecord, Outcome, Refusal, Role, Status};
 pub use recovery::{FoundLog, RecoverError};
 pub use replica::{Replica, Tuning};
-pub use state::{Fork, ReplicatedState, SentState, Staging, StateError, StateSnapshot};
+pub use state::{Fork, LongRead, ReplicatedState, SentState, Staging, StateError, StateSnapshot};
 pub use stored::{StoredError, StoredRange, StoredReader};

@@ -97,6 +97,10 @@ pub(crate) const PREFETCH_AHEAD: u64 = 2048;
 /// accepts no further entries.
 pub(crate) const UNAPPLIED_BYTES_MAX: usize = 32 << 20;
 
+/// A leader refuses writes while its unapplied entries would take longer than this to apply. It is
+/// a fifth of the time after which a write has an unknown outcome.
+pub(crate) const UNAPPLIED_TIME_MAX: Tick = Tick(1_000_000);
+
 /// The limit on a follower's bytes of unapplied entries while the node's store is full.
 pub(crate) const UNAPPLIED_BYTES_WHILE_FULL: usize = 1 << 20;
 

@@ -102,7 +102,7 @@ pub struct Replica<S: ReplicatedState> {
     last_request: RequestId,
     /// The latest writes, which the Raft machine will get as one input. Invariant: they fit in one
     /// append, unless there is only one.
-    writes: Vec<Command>,
+    pub(crate) writes: Vec<Command>,
     /// The encoded length of `writes` in an append.
     writes_length: usize,
     pause: WritePause,

@@ -149,6 +149,14 @@ pub trait ReplicatedState:
     /// When the underlying storage fails.
     fn read(&self, query: &Command) -> Result<Command, StateError>;
 
+    /// Returns the rest of a read, if `answer` is only the placeholder with which
+    /// [`ReplicatedState::read`] has declined a long one. The driver then runs the rest, and
+    /// replies with its result. A later state is as good for a read as the one that declined it.
+    #[must_use]
+    fn long_read(_answer: &Command) -> Option<Box<dyn LongRead<Self>>> {
+        None
+    }
+
     /// Answers a strong read that needs only its read index, and returns `None` for any other. Such
     /// a read does not wait until the entries up to that index are applied.
     #[must_use]
@@ -221,6 +229,23 @@ pub trait ReplicatedState:
     /// # Errors
     /// When no snapshot up to `upto` is staged, or the underlying storage fails.
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError>;
+}
+
+/// A read that would take too long for the replica's thread. A driver calls the methods in the
+/// order in which they stand here. Only `collect` runs on the replica's thread.
+pub trait LongRead<S: ?Sized>: Send {
+    /// Decodes the query. Returns the name of what it reads, so that the driver can share its
+    /// threads fairly among those names.
+    fn decode(&mut self) -> String;
+
+    /// Copies the data that the read needs from the state, in a short and bounded time.
+    ///
+    /// # Errors
+    /// When the underlying storage fails, or the call is pending and must be repeated.
+    fn collect(&mut self, state: &S) -> Result<(), StateError>;
+
+    /// Computes the answer from the copy.
+    fn finish(self: Box<Self>) -> Command;
 }
 
 /// A snapshot that is being sent to another replica. Equal states must produce equal parts, unless

@@ -17,13 +17,12 @@ const REQUESTS_PER_FAILURE: u64 = 10_000;
 
 /// The failure reasons that still count as served requests. All but the first are responses with
 /// HTTP status 400.
-const SERVED: [&str; 6] = [
+const SERVED: [&str; 5] = [
     DISCARDED_READ,
     "TransactionCanceledException",
     "TransactionConflictException",
     "ResourceInUseException",
     "ProvisionedThroughputExceededException",
-    "ThrottlingException",
 ];
 
 /// The requests that ended in one window.

@@ -25,8 +25,8 @@ struct Batch {
     name: &'static str,
     connections: usize,
     request: Vec<u8>,
-    /// Text that each response must contain. A node may be overloaded, so 500 and 503 are allowed
-    /// too, but not for every request of the batch.
+    /// Text that each response must contain. A node may be overloaded, so 500, 503 and throttling are
+    /// allowed too, but not for every request of the batch.
     expected: &'static str,
 }
 
@@ -128,8 +128,9 @@ async fn send(batch: Batch, nodes: &[SocketAddr]) {
     for answered in asking.join_all().await {
         let answer = answered.unwrap_or_else(|(_, error)| panic!("{name}: {error}")).remove(0);
         let body = String::from_utf8_lossy(&answer.body);
-        assert!(answer.status >= 500 || body.contains(expected), "{name}: {body:.300}");
-        served += usize::from(answer.status < 500);
+        let is_served = answer.status < 500 && !body.contains("ThrottlingException");
+        assert!(!is_served || body.contains(expected), "{name}: {body:.300}");
+        served += usize::from(is_served);
     }
     println!("{name}: {served} of {connections} served");
     assert!(served > 0, "{name}: none was served");

@@ -16,6 +16,9 @@ use std::fmt;
 
 pub use kind::ErrorKind;
 
+/// How the message of [`ApiError::overloaded`] begins.
+const OVERLOADED: &str = "The cluster is overloaded";
+
 /// The error with which a request fails.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
@@ -40,6 +43,8 @@ enum Detail {
     NoTable(TableName),
     /// The limits that a throttled request exceeded.
     Throttled(Vec<Throttled>),
+    /// The cause is more work than the cluster can do.
+    Overload,
 }
 
 /// The error of one part of a transaction or one statement of a batch.
@@ -55,6 +60,23 @@ impl ApiError {
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self { kind, message: shortened(message.into()), detail: Detail::Nothing }
+    }
+
+    /// Returns the error for a request that had no effect because of too much other work. The server
+    /// treats it like any unavailability, until [`ApiError::for_client`] makes it a throttling error.
+    #[must_use]
+    pub fn overloaded(message: impl fmt::Display) -> Self {
+        let message = format!("{OVERLOADED}: {message}");
+        Self { detail: Detail::Overload, ..Self::new(ErrorKind::ServiceUnavailable, message) }
+    }
+
+    /// Returns the error as a client gets it. SDKs slow down after a throttling error.
+    #[must_use]
+    pub fn for_client(mut self) -> Self {
+        if self.detail == Detail::Overload {
+            self.kind = ErrorKind::Throttling;
+        }
+        self
     }
 
     pub(crate) fn validation(message: impl Into<String>) -> Self {
@@ -255,6 +277,7 @@ impl ApiError {
             | Detail::Bare
             | Detail::IfExists(_)
             | Detail::NoTable(_)
+            | Detail::Overload
             | Detail::Throttled(_) => 0,
         };
         self.message.len() + items

@@ -154,6 +154,7 @@ impl<T> InSession<T> {
 
 impl From<&ApiError> for NativeAnswer {
     fn from(error: &ApiError) -> Self {
+        let error = error.clone().for_client();
         Self::Failed { status: error.status(), body: error.encode() }
     }
 }

@@ -40,7 +40,7 @@ use ringleader_replica::Tuning;
 use ringleader_replica::host::{Opener, States};
 use ringleader_system::exit::Failure;
 use ringleader_system::faults::Injected;
-use ringleader_system::limits::SNAPSHOT_PART_BYTES;
+use ringleader_system::limits::{INLINE_WORK_MAX, SNAPSHOT_PART_BYTES};
 use ringleader_system::task::{spawn, spawn_until_stopped};
 use ringleader_system::{Limit, Listener, Random, limit};
 use std::rc::Rc;
@@ -189,7 +189,8 @@ fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     let schedule = schedule.clone();
     Box::new(move |group, view| {
         let part_bytes = limit(Limit::SnapshotPart, SNAPSHOT_PART_BYTES);
-        Ok(NodeState::open(view, part_bytes)?.with_schedule(group, schedule.clone()))
+        let state = NodeState::open(view, part_bytes)?.with_schedule(group, schedule.clone());
+        Ok(state.with_inline_work(limit(Limit::Inline, INLINE_WORK_MAX)))
     })
 }
 

@@ -20,6 +20,7 @@ pub use batch::add_up;
 use crate::control::Registry;
 use crate::router::encoding::not_understood;
 use crate::router::{Consistency, Key, Router, Target};
+use pages::freeing;
 use ring::digest::{SHA256, digest};
 use ringleader_api::answer::Written;
 use ringleader_api::{ApiAnswer, ApiError, Place, Request, Wording};
@@ -102,14 +103,16 @@ impl Service {
             Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
                 let is_past_end = query.start.as_ref().is_some_and(|it| query.ends_at(it));
-                let (page, consumed) = Box::pin(self.query(router, query)).await?;
+                let filter = query.filter.clone();
+                let (page, consumed) = Box::pin(freeing(filter, self.query(router, query))).await?;
                 if is_past_end {
                     return Err(Refusal::Read(ReadError::StartOutside).into());
                 }
                 ApiAnswer::Query { page, consumed }
             }
             Request::Scan(scan) => {
-                let (page, consumed) = Box::pin(pages::scan(router, scan)).await?;
+                let filter = scan.filter.clone();
+                let (page, consumed) = Box::pin(freeing(filter, pages::scan(router, scan))).await?;
                 ApiAnswer::Scan { page, consumed }
             }
             Request::BatchGetItem(batch) => Box::pin(self.batch_get(router, batch)).await?,

@@ -3,7 +3,7 @@
 //! of memory therefore has had no effect.
 
 use super::pool::{Party, Pool, Room};
-use ringleader_api::{ApiError, Call, ErrorKind, Request};
+use ringleader_api::{ApiError, Call, Request};
 use ringleader_system::limits::{ANSWER_ITEMS_MAX, BODY_ROOM_TIMEOUT};
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -65,10 +65,10 @@ impl AnswerMemory {
         if is_eventual && matches!(needs_leader, NeedsLeader::UnlessCached(is_hit) if is_hit()) {
             pool = &self.leaderless;
         }
-        timeout(BODY_ROOM_TIMEOUT, pool.take(&parties, items)).await.map(Some).map_err(|_| {
-            let message = "Too many long answers are in progress on this node";
-            ApiError::new(ErrorKind::ServiceUnavailable, message)
-        })
+        timeout(BODY_ROOM_TIMEOUT, pool.take(&parties, items))
+            .await
+            .map(Some)
+            .map_err(|_| ApiError::overloaded("too many long answers are in progress on this node"))
     }
 }
 

@@ -25,7 +25,9 @@ use ringleader_global::Global;
 use ringleader_health::Monitor;
 use ringleader_kv::Kv;
 use ringleader_metrics::Metrics;
+use ringleader_node::CLIENT;
 use ringleader_system::workers;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
@@ -187,8 +189,12 @@ impl Server {
             (None, Some(_)) => NeedsLeader::Yes,
             (None, None) => NeedsLeader::No,
         };
-        let memory = self.answers.reserve(&request, caller.from.user_key(), needs_leader).await?;
-        Ok(Output { content: self.answer_call(request, context).await?, _memory: memory })
+        let user = caller.from.user_key();
+        let client =
+            BuildHasherDefault::<DefaultHasher>::new().hash_one((&user, context.ends.client.ip()));
+        let memory = self.answers.reserve(&request, user, needs_leader).await?;
+        let content = CLIENT.scope(client, self.answer_call(request, context)).await?;
+        Ok(Output { content, _memory: memory })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Encodes table requests in the current version, and decodes log entries of any version.
 
 use crate::entry::{CommandAnswer, ReadAnswer};
-use ringleader_item::TableName;
+use ringleader_item::{TableName, allowance};
 use ringleader_protocols::session_token::Position;
 use ringleader_table::request::{Command, Found, Operation, Read, TableAnswer};
 use ringleader_table::wire::{VersionedRead, v1, v2, v3};
@@ -85,6 +85,14 @@ pub fn encode_positioned_read(read: &Read, tables: &[TableName]) -> Result<Bytes
 
 fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, DecodeError> {
     codec::decode(bytes, COMMAND_LENGTH_MAX).map(Wire::into)
+}
+
+/// Calls `decode`, unless that takes more than `work`, in the units of
+/// [`PackedItem::weight`](ringleader_item::PackedItem::weight). Bytes are quick to check. What takes
+/// long is to build the maps and lists of an expression's values, so their memory is the measure.
+pub(crate) fn if_short<T>(bytes: &[u8], work: usize, decode: fn(&[u8]) -> T) -> Option<T> {
+    let within = || allowance::within(work.saturating_mul(64), || decode(bytes)).ok();
+    (bytes.len() / 16 <= work).then(within)?
 }
 
 /// Decodes the command in a log entry of any version.

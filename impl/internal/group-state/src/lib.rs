@@ -27,6 +27,7 @@ pub mod codec;
 pub mod control;
 mod control_entry;
 mod entry;
+mod reads;
 pub mod recovery;
 mod replicated;
 pub mod routed;

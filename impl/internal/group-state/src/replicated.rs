@@ -1,18 +1,24 @@
 //! Implements the [`ReplicatedState`] trait for the tables.
 
-use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error, unsupported};
+use crate::entry::{CommandAnswer, encoded, state_error, unsupported};
+use crate::reads::{self, LongQuery};
 use crate::{WorkSchedule, cluster, codec, control_entry, recovery};
 use ringleader_core::group::Membership;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_protocols::host::GroupId;
-use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
+use ringleader_replica::{Fork, LongRead, ReplicatedState, SentState, Staging, StateError};
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::View;
-use ringleader_table::Tables;
 use ringleader_table::wire::v1;
+use ringleader_table::{Tables, request};
 use ringleader_wire::Command;
 use ringleader_wire::cluster::Identity;
+use ringleader_wire::codec::DecodeError;
+use std::sync::{Arc, OnceLock};
+
+/// The place into which another thread decodes a long entry.
+type Decoding = Arc<OnceLock<Result<request::Command, DecodeError>>>;
 
 /// The state of one replica: its tables, and what the log has recorded about the cluster.
 ///
@@ -24,6 +30,9 @@ pub struct TableState<E> {
     /// such views, which cannot fork.
     view_id: Option<fn(&E) -> u64>,
     schedule: Option<(GroupId, WorkSchedule)>,
+    inline_work: usize,
+    /// The next entry, if it is too long to be decoded on the replica's thread.
+    long_entry: Option<(LogIndex, Decoding)>,
 }
 
 /// The state of every replica of a node: tables in a view of the node's store.
@@ -44,7 +53,16 @@ impl<E: Engine> TableState<E> {
     /// Wraps `tables` as a replica's state. Snapshots are sent in parts of about
     /// `snapshot_part_bytes`.
     pub(crate) fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
-        Self { tables, snapshot_part_bytes, view_id: None, schedule: None }
+        let (view_id, schedule, long_entry) = Default::default();
+        Self { tables, snapshot_part_bytes, view_id, schedule, inline_work: usize::MAX, long_entry }
+    }
+
+    /// Leaves what takes more than `work` to other threads; see [`Tables::set_inline_work`]. The
+    /// driver must then run [long reads](ReplicatedState::long_read).
+    #[must_use]
+    pub fn with_inline_work(mut self, work: usize) -> Self {
+        self.tables.set_inline_work(work);
+        Self { inline_work: work, ..self }
     }
 
     /// Makes the state record in `schedule` when `group` has background work.
@@ -89,12 +107,40 @@ impl<E: Engine> TableState<E> {
         if let [control_entry::TAG, content @ ..] = entry.as_bytes() {
             return control_entry::apply(&mut self.tables, index, content);
         }
-        let command =
-            codec::decode_command(entry.as_bytes()).map_err(|it| unsupported(index, &it))?;
-        let answer = self.tables.execute(index, &command).map_err(state_error::<E>)?;
+        let is_known_long = self.long_entry.as_ref().is_some_and(|it| it.0 == index);
+        if !is_known_long {
+            if let Some(decoded) = short_command(entry, self.inline_work) {
+                return self.execute(index, &decoded);
+            }
+            let (decoding, entry) = (Decoding::default(), entry.clone());
+            self.long_entry = Some((index, Arc::clone(&decoding)));
+            self.tables.engine().offload(Box::new(move || {
+                decoding.get_or_init(|| codec::decode_command(entry.as_bytes()));
+            }));
+        }
+        let (_, decoding) = self.long_entry.clone().expect("it was set for this entry");
+        let answer = self.execute(index, decoding.get().ok_or_else(StateError::pending)?)?;
+        // Freeing the command takes about as long as decoding it.
+        self.long_entry = None;
+        self.tables.engine().offload(Box::new(move || drop(decoding)));
+        Ok(answer)
+    }
+
+    fn execute(
+        &mut self,
+        index: LogIndex,
+        decoded: &Result<request::Command, DecodeError>,
+    ) -> Result<CommandAnswer, StateError> {
+        let command = decoded.as_ref().map_err(|it| unsupported(index, it))?;
+        let answer = self.tables.execute(index, command).map_err(state_error::<E>)?;
         self.note_due_work();
         Ok(CommandAnswer::new(command.version(), answer))
     }
+}
+
+/// Decodes an entry, unless that takes more than `work`.
+fn short_command(entry: &Command, work: usize) -> Option<Result<request::Command, DecodeError>> {
+    codec::if_short(entry.as_bytes(), work, codec::decode_command)
 }
 
 impl<E: Engine> StateMachine for TableState<E> {
@@ -114,7 +160,7 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn prefetch(&self, command: &Command) {
-        if let Ok(command) = codec::decode_command(command.as_bytes()) {
+        if let Some(Ok(command)) = short_command(command, self.inline_work) {
             self.tables.prefetch_operation(&command.operation);
         }
     }
@@ -141,19 +187,11 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn read(&self, query: &Command) -> Result<Command, StateError> {
-        let answer = match codec::decode_read(query.as_bytes()) {
-            Ok((read, tables)) => {
-                let found = self.tables.lookup_versioned(&read).map_err(state_error::<E>)?;
-                if tables.is_empty() {
-                    ReadAnswer::new(read.version(), found)
-                } else {
-                    let positions = tables.iter().map(|it| self.tables.position(it)).collect();
-                    ReadAnswer::Positioned(Box::new(found.into()), positions)
-                }
-            }
-            Err(_) => ReadAnswer::NotUnderstood,
-        };
-        Ok(encoded(&answer, &ReadAnswer::TooLong))
+        reads::answer_if_short(&self.tables, query, self.inline_work)
+    }
+
+    fn long_read(answer: &Command) -> Option<Box<dyn LongRead<Self>>> {
+        Some(Box::new(LongQuery::of(answer)?))
     }
 
     fn applied(&self) -> LogIndex {

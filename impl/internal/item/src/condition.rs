@@ -16,19 +16,25 @@ use core::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The item size in bytes above which it is worth working out which attributes a condition need not
 /// unpack.
 const LARGE_ITEM_SIZE: usize = 1_024;
 
-/// A condition on an item.
+/// A condition on an item. Clones share its steps, so it is cheap to pass to another thread.
 ///
 /// Invariant: if the steps are run on an empty stack, no step lacks an operand, and exactly one
 /// value remains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "UncheckedCondition")]
 pub struct Condition {
-    steps: Vec<Step>,
+    steps: Arc<[Step]>,
+    /// The part of [`Condition::cost`] that does not depend on the item.
+    #[serde(skip)]
+    weight: usize,
+    #[serde(skip)]
+    scans: usize,
 }
 
 /// One step of a condition; truth values live on a stack.
@@ -193,7 +199,16 @@ impl Condition {
             };
             height = height.checked_sub(needs).ok_or(ConditionError::Unbalanced)? + leaves;
         }
-        if height == 1 { Ok(Self { steps }) } else { Err(ConditionError::Unbalanced) }
+        if height != 1 {
+            return Err(ConditionError::Unbalanced);
+        }
+        let new = Self { steps: steps.into(), weight: 0, scans: 0 };
+        let values: usize = new.values().map(AttributeValue::weight).sum();
+        let paths: usize = new.paths().map(|it| 8 + it.size() / 256).sum();
+        let may_scan = |it: &&Predicate| {
+            matches!(it, Predicate::Contains { .. }) || it.paths().nth(1).is_some()
+        };
+        Ok(Self { weight: values + paths, scans: new.tests().filter(may_scan).count(), ..new })
     }
 
     /// The steps in postfix order.
@@ -212,7 +227,7 @@ impl Condition {
     /// Like [`Condition::holds_packed`], but follows the given version of the semantics.
     #[must_use]
     pub fn holds_packed_under(&self, semantics: Semantics, stored: Option<&PackedItem>) -> bool {
-        let item = match (stored, self.steps.as_slice()) {
+        let item = match (stored, &*self.steps) {
             (None, _) => Item::new(),
             // An attribute that is tested only for existence need not be unpacked.
             (Some(stored), _) if stored.size() > LARGE_ITEM_SIZE => {
@@ -257,10 +272,13 @@ impl Condition {
     /// expensive even in a short condition.
     #[must_use]
     pub fn scans(&self) -> usize {
-        let scans = |predicate: &&Predicate| {
-            matches!(predicate, Predicate::Contains { .. }) || predicate.paths().nth(1).is_some()
-        };
-        self.tests().filter(scans).count()
+        self.scans
+    }
+
+    /// Estimates the work of evaluating the condition on an item of this [`PackedItem::weight`].
+    #[must_use]
+    pub fn cost(&self, item_weight: usize) -> usize {
+        self.weight + (1 + self.scans) * item_weight
     }
 
     /// The top-level attributes that the condition looks at.
@@ -288,12 +306,12 @@ impl Condition {
     }
 
     fn evaluate<'a>(&'a self, mut evaluation: Evaluation<'a>) -> bool {
-        if let [Step::Test(only)] = self.steps.as_slice() {
+        if let [Step::Test(only)] = &*self.steps {
             return evaluation.test(only); // as most are: no need for a stack
         }
         let mut stack = Vec::with_capacity(self.steps.len());
         let pop_two = |stack: &mut Vec<bool>| (pop(stack), pop(stack));
-        for step in &self.steps {
+        for step in &*self.steps {
             let value = match step {
                 Step::Test(predicate) => evaluation.test(predicate),
                 Step::Not => !pop(&mut stack),

@@ -26,6 +26,7 @@
 
 mod attributes;
 mod footprint;
+mod parts;
 
 pub use attributes::PackedAttributes;
 

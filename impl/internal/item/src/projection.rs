@@ -6,7 +6,7 @@
 
 use crate::allowance::{self, NODE_SIZE};
 use crate::limits::{PATH_LENGTH_MAX, PATHS_MAX};
-use crate::{AttributeValue, Item, PackedItem, Path, PathElement};
+use crate::{PackedItem, Path, PathElement};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub struct Projection {
 
 /// What to keep below one name or index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
+pub(crate) enum Part {
     /// Everything.
     Whole,
     /// Some entries of a map.
@@ -127,23 +127,10 @@ impl Projection {
         &self.paths
     }
 
-    /// Applies the projection to a stored item. Unpacks only the attributes that the projection
-    /// names.
+    /// Returns the wanted parts of a stored item.
     #[must_use]
     pub fn apply_packed(&self, item: &PackedItem) -> PackedItem {
-        PackedItem::pack(&self.apply(&item.unpack_only(&|name| self.parts.contains_key(name))))
-    }
-
-    /// The wanted parts of an item.
-    #[must_use]
-    pub(crate) fn apply(&self, item: &Item) -> Item {
-        let keep = |(name, part): (&String, &Part)| Some((name.clone(), part.of(item.get(name)?)?));
-        if self.parts.len() <= item.len() {
-            return self.parts.iter().filter_map(keep).collect();
-        }
-        // Iterate over the item, which is the smaller side. A page may hold thousands of small
-        // items, and a projection thousands of paths.
-        item.iter().filter_map(|(name, _)| keep(self.parts.get_key_value(name)?)).collect()
+        item.parts(&self.parts)
     }
 }
 
@@ -173,30 +160,12 @@ impl Part {
         }
         Self::List(group(indexes.iter().map(|(index, rest)| (index, *rest)).collect()))
     }
-
-    /// Returns the selected parts of `value`, or `None` if none of the selected paths exists in it.
-    fn of(&self, value: &AttributeValue) -> Option<AttributeValue> {
-        match (self, value) {
-            (Self::Whole, value) => Some(value.clone()),
-            (Self::Map(parts), AttributeValue::M(map)) => {
-                let keep =
-                    |(name, part): (&String, &Part)| Some((name.clone(), part.of(map.get(name)?)?));
-                let kept: BTreeMap<_, _> = parts.iter().filter_map(keep).collect();
-                (!kept.is_empty()).then_some(AttributeValue::M(kept))
-            }
-            (Self::List(parts), AttributeValue::L(list)) => {
-                let keep = |(index, part): (&usize, &Part)| part.of(list.get(*index)?);
-                let kept: Vec<_> = parts.iter().filter_map(keep).collect();
-                (!kept.is_empty()).then_some(AttributeValue::L(kept))
-            }
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{AttributeValue, Item};
 
     fn path(root: &str, elements: &[PathElement]) -> Path {
         Path { root: root.into(), elements: elements.to_vec() }
@@ -218,7 +187,8 @@ mod tests {
             ("l", list),
             ("n", 7_u64.into()),
         ]);
-        let keep = |paths: &[Path]| Projection::new(paths).unwrap().apply(&item);
+        let item = PackedItem::pack(&item);
+        let keep = |paths: &[Path]| Projection::new(paths).unwrap().apply_packed(&item).unpack();
         assert_eq!(keep(&[path("n", &[])]), Item::from([("n", 7_u64.into())]));
         assert_eq!(
             keep(&[path("a", &[name("c"), name("e")]), path("a", &[name("b")])]),
@@ -230,6 +200,13 @@ mod tests {
             Item::from([("l", AttributeValue::L(vec![map([("k", 1_u64.into())]), "z".into()]))])
         );
         assert_eq!(keep(&[path("a", &[name("none")]), path("n", &[at(0)])]), Item::new());
+
+        // The number of the kept elements takes two bytes.
+        let list =
+            |end: u64| Item::from([("l", AttributeValue::L((0..end).map(Into::into).collect()))]);
+        let paths: Vec<_> = (0..200).map(|index| path("l", &[at(index)])).collect();
+        let kept = Projection::new(&paths).unwrap().apply_packed(&PackedItem::pack(&list(300)));
+        assert_eq!(kept, PackedItem::pack(&list(200)));
     }
 
     #[test]

@@ -17,23 +17,27 @@ use crate::limits::{ITEM_SIZE_MAX, NESTING_MAX, OPERATORS_MAX, PATH_LENGTH_MAX, 
 use crate::number::NumberError;
 use crate::projection::{ProjectionError, clash};
 use crate::{AttributeValue, Item, KeySchema, PackedItem, Projection, Semantics};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The most bytes of values that one update may copy. A short expression can refer to a large
 /// attribute hundreds of times, and this limit rejects it before the copies are made. A list that
 /// is appended to counts twice.
 const COPIED_SIZE_MAX: usize = 4 * ITEM_SIZE_MAX;
 
-/// The validated actions of an update expression.
+/// The validated actions of an update expression. Clones share them, so an update is cheap to pass
+/// to another thread.
 ///
 /// Invariant: the target paths do not overlap, the steps of each SET leave exactly one value, ADD
 /// has a number or a set, and DELETE has a set.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Vec<Action>", into = "Vec<Action>")]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Vec<Action>")]
 pub struct UpdateProgram {
-    actions: Vec<Action>,
+    actions: Arc<[Action]>,
+    /// The part of [`UpdateProgram::cost`] that does not depend on the item.
+    weight: usize,
 }
 
 /// One change.
@@ -167,9 +171,9 @@ impl TryFrom<Vec<Action>> for UpdateProgram {
     }
 }
 
-impl From<UpdateProgram> for Vec<Action> {
-    fn from(program: UpdateProgram) -> Self {
-        program.actions
+impl Serialize for UpdateProgram {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.actions.serialize(serializer)
     }
 }
 
@@ -241,7 +245,16 @@ impl UpdateProgram {
             return Err(ProgramError::Places(first, second, error));
         }
         actions.iter().try_for_each(Action::check)?;
-        Ok(Self { actions })
+        let new = Self { actions: actions.into(), weight: 0 };
+        let values: usize = new.values().map(AttributeValue::weight).sum();
+        Ok(Self { weight: values + 8 * new.actions.len(), ..new })
+    }
+
+    /// Estimates the work of applying the update to an item of this [`PackedItem::weight`]. The
+    /// item is unpacked, copied and packed, and each action may copy an attribute once more.
+    #[must_use]
+    pub fn cost(&self, item_weight: usize) -> usize {
+        2 * self.weight + (3 + self.actions.len()) * item_weight
     }
 
     /// The changes.
@@ -364,7 +377,7 @@ impl UpdateProgram {
     #[must_use]
     pub fn roots(&self) -> BTreeSet<&str> {
         let mut roots = BTreeSet::new();
-        for action in &self.actions {
+        for action in self.actions() {
             roots.insert(action.path().root.as_str());
             let Action::Set { value, .. } = action else { continue };
             for step in value {
@@ -434,12 +447,12 @@ impl UpdateProgram {
     }
 
     /// Returns the parts of `item` at the update's target paths. `item` may be the old or the new
-    /// item.
+    /// item. Returns `None` if it has none of them.
     #[must_use]
-    pub fn updated_parts(&self, item: &Item) -> Item {
+    pub fn updated_parts(&self, item: &PackedItem) -> Option<PackedItem> {
         let paths: Vec<Path> = self.actions.iter().map(|action| action.path().clone()).collect();
         // The target paths always form a valid projection, because both follow the same rules.
-        Projection::new(&paths).map_or_default(|parts| parts.apply(item))
+        Some(Projection::new(&paths).ok()?.apply_packed(item)).filter(|parts| parts.size() > 0)
     }
 }
 

@@ -64,6 +64,19 @@ impl AttributeValue {
             Self::Bs(set) => set.iter().map(Vec::len).sum(),
         }
     }
+
+    /// Estimates the work needed to copy or compare the value, in the units of
+    /// [`PackedItem::weight`](crate::PackedItem::weight).
+    pub(crate) fn weight(&self) -> usize {
+        1 + match self {
+            Self::M(map) => 8 + map.values().map(Self::weight).sum::<usize>(),
+            Self::L(list) => 1 + list.iter().map(Self::weight).sum::<usize>(),
+            Self::Ss(set) => 8 + set.len(),
+            Self::Ns(set) => 8 + set.len(),
+            Self::Bs(set) => 8 + set.len(),
+            Self::S(_) | Self::N(_) | Self::B(_) | Self::Bool(_) | Self::Null => self.size() / 256,
+        }
+    }
 }
 
 fn attributes_size(attributes: &BTreeMap<String, AttributeValue>) -> usize {

@@ -121,6 +121,10 @@ pub const GROUPS_MAX: u32 = 64;
 /// at most 2 ms.
 pub const INLINE_BYTES_MAX: usize = 16 << 10;
 
+/// The most work that an entry's expressions or a page may take on the protocol thread. It equals
+/// unpacking 16,000 values, which takes under a millisecond, or a page of 150 items of 1 KB.
+pub const INLINE_WORK_MAX: usize = 16 << 10;
+
 /// The number of worker threads for longer inputs. The protocol thread and each front-end thread
 /// have this many each.
 pub(crate) const WORKERS_MAX: usize = 2;

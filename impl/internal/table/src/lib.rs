@@ -52,5 +52,5 @@ pub mod wire;
 pub use item::batch::check_batch;
 pub use item::read::StoredItem;
 pub use request::Written;
-pub use tables::{Costs, Records, TableError, Tables, recovery};
+pub use tables::{Collected, Costs, Records, TableError, Tables, recovery};
 pub use transaction::two_phase;

@@ -104,6 +104,7 @@ impl Route {
             command,
             hints: self.hints.clone(),
             sent: Instant::now(),
+            client: crate::CLIENT.try_get().unwrap_or_default(),
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) fn choose(request: &Request) -> Option<Failpoint> {
     system.failpoint(if request.asked.is_write() { Call::Write(group) } else { Call::Read(group) })
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Handles a request from one of this node's clients, and injects the given failure.
     pub(super) fn open_with(
         &mut self,

@@ -81,7 +81,7 @@ fn way<S: ReplicatedState>(
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Hands a client's request to the local replica or to a peer, or postpones it.
     pub(super) fn route(&mut self, number: Number) -> Result<(), NodeError> {
         let Some(client) = self.requests.client(number) else { return Ok(()) };

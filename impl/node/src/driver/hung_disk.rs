@@ -59,7 +59,7 @@ impl OpenCommit {
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Returns whether the messages of this node's replica of a group are to be dropped.
     pub(super) fn gives_way(&self, group: GroupId) -> bool {
         let commit = &self.local.open_commit;

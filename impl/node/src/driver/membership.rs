@@ -46,7 +46,7 @@ impl Changes {
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     pub(super) fn begin_assign(
         &mut self,
         group: GroupId,

@@ -18,6 +18,7 @@ mod fitting;
 mod flight_file;
 mod forwarding;
 mod hung_disk;
+mod long_reads;
 mod membership;
 mod notes;
 mod replica_health;
@@ -82,6 +83,7 @@ pub(crate) struct Driver<S: ReplicatedState> {
     changes: Changes,
     watch: replica_health::Watch,
     round_trips: RoundTrips,
+    turns: Rc<long_reads::Turns>,
     /// The groups that have answered a peer's request in this turn.
     answered: Vec<GroupId>,
     /// The groups that the host has reported as changed in this turn.
@@ -167,7 +169,7 @@ async fn completion(disk: Option<&mut Disk>) -> Option<Done> {
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     pub(crate) fn new(
         (local, network, services): (Rc<Local<S>>, Rc<Network>, Rc<Services>),
         disk: Option<Disk>,
@@ -188,6 +190,7 @@ impl<S: ReplicatedState> Driver<S> {
             changes,
             watch: replica_health::Watch::default(),
             round_trips: RoundTrips::default(),
+            turns: Rc::default(),
             answered,
             reported,
             actions,
@@ -375,6 +378,7 @@ impl<S: ReplicatedState> Driver<S> {
                 }
             }
             Input::PeerRedialed(peer) => self.lose_answers(peer),
+            Input::LongRead(number, ended) => self.on_long_read(number, ended)?,
             Input::Untrimmed(error) => return Err(error.into()),
             Input::Assign { group, peer_list, create, reply } => {
                 self.begin_assign(group, peer_list, create, reply)?;
@@ -495,7 +499,9 @@ impl<S: ReplicatedState> Driver<S> {
                 HostAction::Run(task) => {
                     self.disk().workers.run(task).map_err(NodeError::Thread)?;
                 }
-                HostAction::Reply { id, outcome, .. } => self.on_reply(id.0, outcome),
+                HostAction::Reply { group, id, outcome } => {
+                    self.on_replica_reply(group, id.0, outcome)
+                }
                 HostAction::Assigned { id, result } => self.changes.assigned(id.0, result),
                 HostAction::Changed { group } => self.reported.push(group),
                 HostAction::Halted { group, invariant } => self.on_halted(group, invariant),
@@ -557,6 +563,7 @@ impl<S: ReplicatedState> Driver<S> {
         if !self.reported.is_empty() {
             self.local.wake_driver();
         }
+        self.note_short_work();
         self.local.end_turn();
         Ok(())
     }

@@ -15,7 +15,7 @@ use ringleader_wire::frame::Incarnation;
 use ringleader_wire::peer::PeerFrame;
 use std::time::Duration;
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Handles a [`SPACE_SERVICE`] message that arrived directly rather than through a relay.
     pub(super) fn on_note(
         &mut self,

@@ -60,7 +60,7 @@ impl Watch {
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Runs the periodic checks if a tick is due. Missed ticks are skipped, so that a pause of this
     /// process is not mistaken for a failure of its peers.
     pub(super) fn tick(&mut self) -> Result<(), NodeError> {

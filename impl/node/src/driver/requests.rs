@@ -1,6 +1,6 @@
 //! Tracks every open request on this node: its caller, and the stage that it has reached.
 
-use crate::input::{Asked, Reply, Request};
+use crate::input::{Asked, Client, Reply, Request};
 use crate::limits::{
     BEHIND_MAX, CLIENT_REQUESTS_MAX, LEADERLESS_MAX, NO_REPLICA_MAX, NODE_REQUESTS_MAX,
     REQUEST_TIMEOUT,
@@ -181,6 +181,17 @@ impl Requests {
         self.clients.get_mut(&number).map(Box::as_mut)
     }
 
+    /// Returns the number of open requests.
+    pub(super) fn len(&self) -> usize {
+        self.clients.len() + self.peers.len()
+    }
+
+    /// Returns who has sent a request, if it is still open.
+    pub(super) fn client_of(&self, number: Number) -> Option<Client> {
+        let local = self.clients.get(&number).map(|it| Client::Local(it.request.client));
+        local.or_else(|| self.peers.get(&number).map(|it| Client::Peer(it.0.from)))
+    }
+
     /// Ends a peer's request.
     pub(super) fn take_peer(&mut self, number: Number) -> Option<PeerRequest> {
         let (peer, mut timeline, is_write) = self.peers.remove(&number)?;
@@ -319,6 +330,7 @@ mod tests {
             command: Command::default(),
             hints: None,
             sent: Instant::now(),
+            client: 0,
         }
     }
 

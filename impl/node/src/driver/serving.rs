@@ -14,7 +14,7 @@ use ringleader_wire::Command;
 use ringleader_wire::limits::ANSWER_LENGTH_MAX;
 use ringleader_wire::peer::{Access, PeerFrame, Response};
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     pub(super) fn serve(
         &mut self,
         peer: PeerRequest,
@@ -105,7 +105,7 @@ impl<S: ReplicatedState> Driver<S> {
 
     /// Sends a response to a peer. If the response is dropped, the peer treats the request's
     /// outcome as unknown.
-    fn respond(&self, peer: PeerRequest, response: Response) {
+    pub(super) fn respond(&self, peer: PeerRequest, response: Response) {
         self.network.push_answer(peer.from, &PeerFrame::Response(peer.request_id, response));
     }
 

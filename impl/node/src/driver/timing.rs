@@ -28,7 +28,7 @@ pub(super) fn hand_to_replica<S: ReplicatedState>(
     }
 }
 
-impl<S: ReplicatedState> Driver<S> {
+impl<S: ReplicatedState + 'static> Driver<S> {
     /// Reads the timer clock, and passes the reading to the stopwatch.
     pub(super) fn read_clock(&mut self) {
         self.instant = Instant::now();

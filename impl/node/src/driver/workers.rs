@@ -1,4 +1,4 @@
-//! The threads that run the host's disk tasks. Reads, flushes and compactions have separate thread
+//! The threads that run the host's tasks. Reads, flushes, compactions and computations have separate
 //! pools, so that a read never waits behind a flush, nor a flush behind a compaction. A thread
 //! starts when it is first needed.
 //!
@@ -28,7 +28,7 @@ type Finished = (usize, thread::Result<Done>);
 /// The thread pools, and the results that the driver has not collected yet. Dropping this value
 /// waits for every open task.
 pub(super) struct Workers {
-    pools: [Pool; 4],
+    pools: [Pool; 5],
     log: WalReader,
     store: Option<Store>,
     finish: mpsc::UnboundedSender<Finished>,
@@ -53,7 +53,13 @@ struct Pool {
 
 impl Workers {
     pub(super) fn new(log: WalReader, store: Option<Store>) -> Self {
-        let pools = [("fetch", READ_THREADS), ("log-read", 2), ("flush", 1), ("compact", 1)];
+        let pools = [
+            ("fetch", READ_THREADS),
+            ("log-read", 2),
+            ("flush", 1),
+            ("compact", 1),
+            ("compute", 2),
+        ];
         let pools = pools.map(|(name, threads_max)| {
             let (tasks, queued) = queue::channel();
             let queued = Arc::new(Mutex::new(queued));
@@ -79,6 +85,7 @@ impl Workers {
             TaskKind::Fetch => 0,
             TaskKind::LogRead => 1,
             TaskKind::Flush => 2,
+            TaskKind::Compute => 4,
             TaskKind::Compact | _ => COMPACTION,
         };
         let pool = &mut self.pools[index];
@@ -87,8 +94,8 @@ impl Workers {
         }
         if let Some(system) = system::simulated() {
             let (turns, log) = (Arc::clone(&pool.turns), self.log.clone());
-            let (finish, kind) =
-                (self.finish.clone(), if index < 2 { Work::Read } else { Work::Write });
+            let finish = self.finish.clone();
+            let kind = [Work::Read, Work::Read, Work::Write, Work::Write, Work::Compute][index];
             while self.simulated.try_join_next().is_some() {}
             self.simulated.spawn_local(async move {
                 let _turn = turns.acquire().await;
@@ -141,7 +148,7 @@ impl Workers {
     /// Returns how long the store has been blocking requests without completing a task. Requests
     /// wait for reads, and also for a flush if the store is full.
     pub(super) fn wait(&self, now: Instant) -> Duration {
-        let [fetching, _, flushing, _] = self.pools.each_ref().map(|pool| {
+        let [fetching, _, flushing, ..] = self.pools.each_ref().map(|pool| {
             if pool.open == 0 { Duration::ZERO } else { now.saturating_duration_since(pool.since) }
         });
         let is_full = self.store.as_ref().is_some_and(Store::is_full);

@@ -84,9 +84,11 @@ pub enum TaskKind {
     Compact,
     /// Reads old entries from the log.
     LogRead,
+    /// Evaluates a part of an entry that would take too long for the host's thread.
+    Compute,
 }
 
-/// Work that waits for a disk.
+/// Work that waits for a disk, or computes for long.
 pub struct Task(pub(super) Work);
 
 pub(super) enum Work {
@@ -116,6 +118,7 @@ impl Task {
         match &self.0 {
             Work::Job(job) if job.kind() == JobKind::Fetch => TaskKind::Fetch,
             Work::Job(job) if job.kind() == JobKind::Flush => TaskKind::Flush,
+            Work::Job(job) if job.kind() == JobKind::Compute => TaskKind::Compute,
             Work::Job(_) => TaskKind::Compact,
             Work::Read(_) | Work::Gather(_) => TaskKind::LogRead,
         }

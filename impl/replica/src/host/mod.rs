@@ -67,7 +67,6 @@ pub use start::{HostConfig, JOURNALS, Opener, States};
 
 use crate::action::{Action, Event, Outcome, Refusal};
 use crate::group_commit::Written;
-use crate::limits::UNAPPLIED_BYTES_MAX;
 use crate::repair::{Offer, RepairSnapshot};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
@@ -341,8 +340,7 @@ impl<S: ReplicatedState> Host<S> {
         self.replica(group).is_some_and(|replica| {
             // A state without a store (`States::Fixed`) applies entries immediately, so only the
             // log can slow it down, and the driver monitors the log.
-            let lags =
-                self.store.is_some() && replica.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX;
+            let lags = self.store.is_some() && replica.has_backlog();
             let is_slow = self.is_full() || lags;
             is_slow && replica.group().is_leader() && group != GroupId::CONTROL
         })

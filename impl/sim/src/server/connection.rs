@@ -182,7 +182,9 @@ impl Connections {
         let is_undated = status != 200
             && (text.contains("Signature expired") || text.contains("Signature not yet"))
             && world.record.excuses(Exemption::UndatedSignature, may_be_undated);
-        let status = if is_undated { 503 } else { status };
+        // Overload is no throttling by admission control, and has the same bounds as unavailability.
+        let is_overloaded = status == 400 && text.contains("The cluster is overloaded");
+        let status = if is_undated || is_overloaded { 503 } else { status };
         world.record.absorb(text.as_bytes());
         world.record.step(to.0, || match status {
             NO_ANSWER => format!("{name} gets no answer"),

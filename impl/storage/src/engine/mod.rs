@@ -230,6 +230,12 @@ pub trait Engine {
         false
     }
 
+    /// Runs a computation that would take too long for the engine's own thread, as one of the
+    /// engine's jobs. An engine without jobs runs it at once.
+    fn offload(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
+
     /// Hints that a key will be read soon.
     fn prefetch(&self, _key: &[u8]) {}
 

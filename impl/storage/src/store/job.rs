@@ -1,6 +1,6 @@
 //! The disk work of a store, which any thread can run.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 use super::backend::{Backend, Checkpoint, Reclaim, Scrubbed};
@@ -23,6 +23,16 @@ pub enum JobKind {
     /// Merges or verifies files. The job pauses at intervals, to leave most of the disk's bandwidth
     /// to other work.
     Compact,
+    /// Runs a computation from [`Engine::offload`](crate::engine::Engine::offload).
+    Compute,
+}
+
+pub(super) struct Computation(pub(super) Box<dyn FnOnce() + Send>);
+
+impl Debug for Computation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Computation")
+    }
 }
 
 /// Memory or files whose release takes too long for the store's own thread.
@@ -63,6 +73,7 @@ pub(super) enum Work {
     Fetch(Batch),
     Part(u64, PartRead),
     Release(Vec<Retired>),
+    Compute(Computation),
     Flush(Arc<SharedFlush>),
     Compact(Compaction),
     /// Verifies about this many bytes.
@@ -73,7 +84,8 @@ pub(super) enum Work {
 pub(super) enum Outcome {
     Fetched(Batch),
     Part(u64, PartStep),
-    Released,
+    /// The job has left nothing for the store.
+    Done,
     Flushed(Arc<SharedFlush>),
     Compacted(Compacted),
     Scrubbed(Scrubbed),
@@ -95,6 +107,7 @@ impl Job {
     pub fn kind(&self) -> JobKind {
         match self.0 {
             Work::Fetch(_) | Work::Part(..) | Work::Release(_) => JobKind::Fetch,
+            Work::Compute(_) => JobKind::Compute,
             Work::Flush(_) => JobKind::Flush,
             Work::Compact(_) | Work::Scrub(..) => JobKind::Compact,
         }
@@ -107,7 +120,11 @@ impl Job {
             Work::Part(id, read) => read.run().map(|part| Outcome::Part(id, part)),
             Work::Release(retired) => {
                 drop(retired);
-                Ok(Outcome::Released)
+                Ok(Outcome::Done)
+            }
+            Work::Compute(Computation(work)) => {
+                work();
+                Ok(Outcome::Done)
             }
             Work::Flush(flush) => {
                 flush.run();

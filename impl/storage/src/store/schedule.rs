@@ -1,12 +1,13 @@
 //! Decides which job a store needs next, and updates the store when a job completes.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::catalog::{Garbage, Position, SharedView};
 use super::error::{Result, StoreError};
 use super::fetch::Misses;
 use super::flush::{DELETED_RANGES_MAX, Flush, SharedFlush};
-use super::job::{Compacted, Compaction, Job, JobDone, Outcome, Retired, Work};
+use super::job::{Compacted, Compaction, Computation, Job, JobDone, Outcome, Retired, Work};
 use super::snapshot::PartReads;
 use super::working_set::{WORKING_SET_BYTES, WorkingSet};
 use super::{State, Store};
@@ -26,6 +27,7 @@ pub(super) struct Queues {
     pub(super) misses: Misses,
     pub(super) parts: PartReads,
     pub(super) retired: Vec<Retired>,
+    pub(super) computations: VecDeque<Computation>,
     pub(super) pending_reads: u64,
     pub(super) prefetches: u64,
 }
@@ -247,6 +249,9 @@ impl State {
         if let Some((id, read)) = queues.parts.take() {
             return Some(Work::Part(id, read));
         }
+        if let Some(computation) = queues.computations.pop_front() {
+            return Some(Work::Compute(computation));
+        }
         if !queues.retired.is_empty() {
             return Some(Work::Release(std::mem::take(&mut queues.retired)));
         }
@@ -266,7 +271,7 @@ impl State {
                 queues.misses.complete(batch, self.schedule.flushes, &mut self.layers);
             }
             Outcome::Part(id, part) => queues.parts.complete(id, part),
-            Outcome::Released => {}
+            Outcome::Done => {}
             Outcome::Flushed(flush) => self.end_flush(&flush, queues)?,
             Outcome::Compacted(compacted) => self.end_compaction(compacted, queues),
             Outcome::Scrubbed(scrubbed) => self.maintenance.end_scrub_step(scrubbed),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::catalog::{Installing, Position, SharedView, Staged, ViewState};
 use super::error::{Result, StoreError, guarded};
+use super::job::Computation;
 use super::layer::{Layers, Lookup, Prepared};
 use super::layout::Layout;
 use super::snapshot::ViewSnapshot;
@@ -295,6 +296,13 @@ impl Engine for View {
 
     fn is_short_of_space(&self) -> bool {
         self.store.0.state.borrow().maintenance.is_short_of_space
+    }
+
+    fn offload(&self, work: Box<dyn FnOnce() + Send>) {
+        if self.store.is_blocking() {
+            return work();
+        }
+        self.store.0.queues.borrow_mut().computations.push_back(Computation(work));
     }
 
     fn prefetch(&self, key: &[u8]) {

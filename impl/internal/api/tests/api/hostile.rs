@@ -187,7 +187,7 @@ fn change(update: &Update) {
                 PackedItem::from_bytes(PackedItem::pack(&after).into_bytes()).unwrap().unpack(),
                 after
             );
-            let _ = update.update.updated_parts(&after);
+            let _ = update.update.updated_parts(&(&after).into());
         }
     }
 }

@@ -141,6 +141,10 @@ pub(super) fn positioned(bytes: &Command) -> Result<(Found, Vec<Option<Position>
 }
 
 pub fn refused(because: RefusedBecause) -> ApiError {
+    use RefusedBecause::{Behind, Overloaded, Replica};
+    if matches!(because, Overloaded | Behind | Replica(ringleader_replica::Refusal::Overloaded)) {
+        return ApiError::overloaded(because.to_string());
+    }
     ApiError::new(ErrorKind::ServiceUnavailable, because.to_string())
 }
 

@@ -3,7 +3,7 @@
 use super::encoding;
 use super::link::Link;
 use super::retry::{Retries, Stopwatch, miss_of};
-use super::{Router, Target, tracking};
+use super::{Router, Target, size, tracking};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_group_state::NodeState;
 use ringleader_item::{Refusal, Rejection, TableName};
@@ -221,18 +221,25 @@ impl Router {
         let is_strong = consistency == Consistency::Strong;
         let look = |state: &NodeState| {
             let positions = || tables.iter().map(|it| state.tables().position(it)).collect();
-            state.tables().lookup(read).map(|found| (found, positions()))
+            state.tables().lookup_short(read).map(|found| (found, positions()))
         };
         let direct =
             if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
         // If the direct read does not succeed, fall back to the queued read below. That one finds
-        // the leader, waits for the disk, and stops the node if the store has failed.
+        // the leader, waits for the disk, leaves long work to other threads, and stops the node if
+        // the store has failed.
         if let Some(Ok(found)) = direct
             && (is_strong || !loses(Hint::DirectRead))
         {
             return Ok(found);
         }
-        let query = encoding::query(read, tables)?;
+        let query = match read.page().and_then(|(_, filter, _)| filter).map(size::of_filter) {
+            Some(bytes) if !workers::is_inline(bytes) => {
+                let (read, tables) = (read.clone(), tables.to_vec());
+                workers::run(bytes, move || encoding::query(&read, &tables)).await?
+            }
+            _ => encoding::query(read, tables)?,
+        };
         let outcome = link.read(query.clone(), is_strong).await;
         let (found, mut positions) = self.conclude_read(link, (&query, is_strong), outcome).await?;
         positions.resize(tables.len(), None);

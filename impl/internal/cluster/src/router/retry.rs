@@ -103,7 +103,7 @@ impl Router {
             Box::pin(self.revalidate(&table)).await;
         }
         let next = self.with_maps(|it| attempts.after((link.group, miss), it, stopwatch.read()));
-        let busy = || ApiError::new(ErrorKind::ServiceUnavailable, "too many concurrent writes");
+        let busy = || ApiError::overloaded("too many concurrent writes");
         match next {
             Next::Reroute => Ok(next),
             Next::Resend(delay) | Next::Renumber(delay) if pause(Some(delay)).await => Ok(next),

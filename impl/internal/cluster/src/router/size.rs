@@ -13,6 +13,11 @@ fn of_condition(condition: Option<&Condition>) -> usize {
     condition.map_or(0, Condition::size)
 }
 
+/// Returns a measure of a filter's size that is known without a pass over its values.
+pub(crate) fn of_filter(filter: &Condition) -> usize {
+    filter.cost(0)
+}
+
 fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }

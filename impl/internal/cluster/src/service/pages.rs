@@ -4,10 +4,13 @@
 
 use super::Service;
 use crate::router::encoding::not_understood;
-use crate::router::{Consistency, Key, Retries, Router, Target};
+use crate::router::{Consistency, Key, Retries, Router, Target, size};
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_item::{Consumed, KeyAttribute, KeyTest, Page, Query, ReadError, Refusal, Scan};
+use ringleader_item::{
+    Condition, Consumed, KeyAttribute, KeyTest, Page, Query, ReadError, Refusal, Scan,
+};
 use ringleader_protocols::keyspace::range::Token;
+use ringleader_system::workers;
 use ringleader_table::partition::{self, PageProgress};
 use ringleader_table::request::{Found, Read};
 
@@ -23,6 +26,14 @@ fn paged(found: Found) -> Result<Paged, ApiError> {
     } else {
         Err(not_understood())
     }
+}
+
+/// Reads a page, and then frees its filter. A filter may hold millions of values, and then a worker
+/// does that.
+pub(super) async fn freeing<T>(filter: Option<Condition>, reading: impl Future<Output = T>) -> T {
+    let page = reading.await;
+    workers::run(filter.as_ref().map_or(0, size::of_filter), move || drop(filter)).await;
+    page
 }
 
 impl Service {

@@ -107,6 +107,7 @@ impl Front {
         let (status, body) = match answered {
             Ok(body) => (StatusCode::OK, body),
             Err(error) => {
+                let error = error.for_client();
                 let status = StatusCode::from_u16(error.status());
                 let body = workers::run(error.size(), move || error.encode()).await;
                 (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body)

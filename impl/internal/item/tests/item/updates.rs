@@ -221,7 +221,10 @@ fn an_absent_item_starts_as_its_key() {
     let program = UpdateProgram::new(vec![add("n", number("2"))]).unwrap();
     let after = program.apply(None, &key()).unwrap();
     assert_eq!(after, Item::from([("id", "p".into()), ("n", number("2"))]));
-    assert_eq!(program.updated_parts(&after), Item::from([("n", number("2"))]));
+    assert_eq!(
+        program.updated_parts(&(&after).into()).unwrap().unpack(),
+        Item::from([("n", number("2"))])
+    );
     assert_eq!(UpdateProgram::default().apply(None, &key()), Ok(key()));
 }
 

@@ -112,7 +112,7 @@ fn carry_out(sample: &Sample) {
         let _ = update.update.check_key(&schema());
         for before in [None, Some(&stored)] {
             if let Ok(after) = update.update.apply(before, &update.key) {
-                let _ = update.update.updated_parts(&after);
+                let _ = update.update.updated_parts(&(&after).into());
             }
         }
     };

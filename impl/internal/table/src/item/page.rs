@@ -1,8 +1,11 @@
 //! Pages of queries and scans.
+//!
+//! A page is made in two steps. *Collecting* copies the items that the page examines, which are
+//! about 1 MB at most. [`Read::refine`] then filters and projects the copy. It needs no tables, so
+//! any thread can do it.
 
-use super::read::projection_work;
-use crate::request::Found;
 use crate::request::partition::{self, PageProgress, token_of};
+use crate::request::{Found, Read};
 use crate::state::layout::{self, Range};
 use crate::state::limits::PAGE_WORK_MAX;
 use crate::state::samplers::Access;
@@ -22,6 +25,31 @@ fn page_share(size: usize) -> usize {
     100 + size + size / 256
 }
 
+/// Returns the work of collecting an item of this size, in the units of [`PackedItem::weight`].
+fn collecting_work(size: usize) -> usize {
+    32 + size / 16
+}
+
+impl Read {
+    /// Applies the filter and the projection of a query or a scan to its collected page.
+    pub(crate) fn refine(&self, found: &mut Found) {
+        let Some((_, filter, select)) = self.page() else { return };
+        let (Found::Page { page, .. } | Found::Partition(partition::Found::Page { page, .. })) =
+            found
+        else {
+            return;
+        };
+        let Some(mut items) = page.items.take() else { return };
+        items.retain(|item| filter.is_none_or(|it| it.holds_packed(Some(item))));
+        page.count = items.len() as u64;
+        page.items = match select {
+            Select::Parts(parts) => Some(items.iter().map(|it| parts.apply_packed(it)).collect()),
+            Select::AllAttributes | Select::AllProjected => Some(items),
+            Select::Count => None,
+        };
+    }
+}
+
 /// The parameters that a query and a scan have in common.
 struct PageRead<'r> {
     table: &'r Table,
@@ -35,6 +63,8 @@ struct PageRead<'r> {
     finds_one_item: bool,
     price: Price,
     capacity: ReturnCapacity,
+    /// The work beyond which the read is declined as [`TableError::Long`].
+    work_max: usize,
 }
 
 /// A page that is being built.
@@ -42,12 +72,14 @@ struct PageRead<'r> {
 struct Growing {
     page: Page,
     used: PageProgress,
+    /// The work of collecting and refining the items of this group.
+    work: usize,
     /// The last item that was examined, if the page reached a limit at that item.
     last: Option<PackedItem>,
 }
 
 impl<E: Engine> Tables<E> {
-    pub(crate) fn query(&self, query: &Query) -> Result<Found, Stop<E::Error>> {
+    pub(crate) fn query(&self, query: &Query, work_max: usize) -> Result<Found, Stop<E::Error>> {
         let table = self.find(&query.table)?;
         let read = PageRead {
             table,
@@ -60,6 +92,7 @@ impl<E: Engine> Tables<E> {
             forward: query.forward,
             price: if query.consistent_read { Price::Plain } else { Price::Eventual },
             capacity: query.capacity,
+            work_max,
         };
         let (source, start) = (table.source(read.index), start_of(&read.plan.range));
         table.check_loaded()?;
@@ -71,8 +104,8 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Reads a page of a scan, in a group that owns every token.
-    pub(crate) fn scan(&self, scan: &Scan) -> Result<Found, Stop<E::Error>> {
-        let read = self.plan_scan(scan)?;
+    pub(crate) fn scan(&self, scan: &Scan, work_max: usize) -> Result<Found, Stop<E::Error>> {
+        let read = self.plan_scan(scan, work_max)?;
         let source = read.table.source(read.index);
         for token in [KeyRange::EVERYTHING.first(), KeyRange::EVERYTHING.last()] {
             read.table.check_loaded()?;
@@ -89,9 +122,10 @@ impl<E: Engine> Tables<E> {
         scan: &Scan,
         from: Token,
         progress: PageProgress,
+        work_max: usize,
     ) -> Result<partition::Found, Stop<E::Error>> {
         self.validate_scan(scan)?;
-        let mut read = self.plan_scan(scan)?;
+        let mut read = self.plan_scan(scan, work_max)?;
         let source = read.table.source(read.index);
         let start = token_of(start_of(&read.plan.range));
         read.table.check_loaded()?;
@@ -111,7 +145,7 @@ impl<E: Engine> Tables<E> {
         Ok(partition::Found::Page { page, consumed, next })
     }
 
-    fn plan_scan<'r>(&'r self, scan: &'r Scan) -> Result<PageRead<'r>, Refusal> {
+    fn plan_scan<'r>(&'r self, scan: &'r Scan, work_max: usize) -> Result<PageRead<'r>, Refusal> {
         let table = self.find(&scan.table)?;
         Ok(PageRead {
             table,
@@ -124,10 +158,11 @@ impl<E: Engine> Tables<E> {
             finds_one_item: false,
             price: if scan.consistent_read { Price::Plain } else { Price::Eventual },
             capacity: scan.capacity,
+            work_max,
         })
     }
 
-    /// Reads one page. The page ends with the item at which it reaches its item limit, exceeds 1
+    /// Collects one page. The page ends with the item at which it reaches its item limit, exceeds 1
     /// MB, or exceeds its limit on work.
     fn page(
         &self,
@@ -145,7 +180,7 @@ impl<E: Engine> Tables<E> {
         let range = layout::within(&prefix, &read.plan.range);
         let mut growing = Growing { used, ..Growing::default() };
         growing.page.scanned = used.scanned;
-        if !matches!(read.select, Select::Count) {
+        if read.filter.is_some() || !matches!(read.select, Select::Count) {
             growing.page.items = Some(Vec::new());
         }
         let mut visit = |key: &[u8], value: &[u8]| self.look_at(read, &mut growing, key, value);
@@ -154,7 +189,7 @@ impl<E: Engine> Tables<E> {
         } else {
             self.visit_back(&range, &mut visit)?;
         }
-        let Growing { mut page, mut used, last } = growing;
+        let Growing { mut page, mut used, last, .. } = growing;
         used.scanned = page.scanned;
         page.last = last.map(|item| read.plan.layout.position(&item));
         let units = Units::read(used.bytes, read.price);
@@ -170,7 +205,7 @@ impl<E: Engine> Tables<E> {
         Ok((page, consumed, used))
     }
 
-    /// Examines one item for a page. Returns false if the page ends with this item.
+    /// Collects one item for a page. Returns false if the page ends with this item.
     fn look_at(
         &self,
         read: &PageRead<'_>,
@@ -189,27 +224,20 @@ impl<E: Engine> Tables<E> {
             growing.used.fetched += Units::read(packed.size(), read.price);
             growing.used.filled += packed.size().next_multiple_of(READ_UNIT_BYTES);
         }
-        if let Some(filter) = read.filter {
-            let scans = filter.scans();
-            growing.used.work += 8 * filter.paths().count() + filter.steps().len();
-            growing.used.work += if scans == 0 { 0 } else { scans * packed.weight() };
-        }
-        if matches!(read.select, Select::Parts(_)) {
-            growing.used.work += projection_work(&packed);
+        let filtering = read.filter.map_or(0, |filter| filter.cost(packed.weight()));
+        growing.used.work += filtering;
+        growing.work += filtering + collecting_work(packed.size());
+        if growing.work > read.work_max {
+            return Err(TableError::Long.into());
         }
         let is_full = growing.used.filled > PAGE_SIZE_MAX || growing.used.work > PAGE_WORK_MAX;
         let ends = growing.page.scanned >= read.limit || is_full;
         if ends && !read.finds_one_item {
             growing.last = Some(packed.clone());
         }
-        if read.filter.is_none_or(|filter| filter.holds_packed(Some(&packed))) {
-            growing.page.count += 1;
-            if let Some(items) = &mut growing.page.items {
-                items.push(match read.select {
-                    Select::Parts(parts) => parts.apply_packed(&packed),
-                    Select::AllAttributes | Select::AllProjected | Select::Count => packed,
-                });
-            }
+        growing.page.count += 1;
+        if let Some(items) = &mut growing.page.items {
+            items.push(packed);
         }
         Ok(!ends)
     }

@@ -1,7 +1,6 @@
 //! Reading items by their keys: one, or a batch.
 
 use crate::request::Found;
-use crate::state::limits::PAGE_WORK_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, TableError, Tables, layout};
 use ringleader_item::{
@@ -57,7 +56,7 @@ impl<E: Engine> Tables<E> {
     ) -> Result<Found, Stop<E::Error>> {
         let (mut found, mut unprocessed) = (BTreeMap::new(), BTreeMap::new());
         let mut accounts = Vec::new();
-        let (mut bytes, mut work) = (0, 0);
+        let mut bytes = 0;
         for (name, wanted) in &batch.tables {
             let table = self.find(name)?;
             let schema = &table.definition.key_schema;
@@ -71,7 +70,7 @@ impl<E: Engine> Tables<E> {
             let price = if wanted.consistent_read { Price::Plain } else { Price::Eventual };
             let (mut items, mut left, mut units) = (Vec::new(), Vec::new(), Units::ZERO);
             for key in &wanted.keys {
-                if bytes >= size_max || work > PAGE_WORK_MAX {
+                if bytes >= size_max {
                     left.push(key.clone());
                     continue;
                 }
@@ -86,10 +85,7 @@ impl<E: Engine> Tables<E> {
                 bytes += item_bytes;
                 units += Units::read(size(stored.as_ref()), price);
                 items.extend(stored.map(|item| match &wanted.projection {
-                    Some(parts) => {
-                        work += projection_work(&item);
-                        parts.apply_packed(&item)
-                    }
+                    Some(parts) => parts.apply_packed(&item),
                     None => item,
                 }));
             }
@@ -142,9 +138,4 @@ impl<E: Engine> Tables<E> {
 
 pub(crate) fn size(item: Option<&PackedItem>) -> usize {
     item.map_or(0, PackedItem::size)
-}
-
-/// Estimates the work of a projection, which unpacks the item and packs it again.
-pub(crate) fn projection_work(item: &PackedItem) -> usize {
-    2 * item.weight()
 }

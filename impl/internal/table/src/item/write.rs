@@ -6,6 +6,7 @@ use crate::changes::record::Change;
 use crate::index::entry::Version;
 use crate::index::write::{Indexed, ItemChange};
 use crate::request::Written;
+use crate::state::expressions::Effect;
 use crate::state::limits::TRANSACTION_WORK_MAX;
 use crate::state::outboxes::Dating;
 use crate::state::samplers::Access;
@@ -157,12 +158,7 @@ impl<E: Engine> Tables<E> {
         if write.price == Price::Transaction {
             charge(batch, before.as_ref(), write.condition, is_update)?;
         }
-        let semantics = batch.context.semantics;
-        if write.condition.is_some_and(|it| !it.holds_packed_under(semantics, before.as_ref())) {
-            let old = before.filter(|_| write.on_failure == ReturnOld::AllOld);
-            return Err(Refusal::ConditionFailed { old }.into());
-        }
-        let after = after(batch, write, before.as_ref())?;
+        let after = self.after(batch, write, (&engine_key, before.as_ref()))?;
         if let (Intent::Update { program, .. }, Some(after)) = (&write.intent, &after) {
             check_updated_keys(batch, table, program, after)?;
             if write.price == Price::Transaction {
@@ -210,6 +206,32 @@ impl<E: Engine> Tables<E> {
         }
         written.attributes = attributes(write, before, after);
         Ok(written)
+    }
+
+    /// Checks a write's condition, and returns the item as the write leaves it.
+    fn after<'c>(
+        &self,
+        batch: &WriteBatch,
+        write: &ItemWrite<'c>,
+        stored @ (_, before): (&[u8], Option<&PackedItem>),
+    ) -> Result<Option<Cow<'c, PackedItem>>, Refusal> {
+        let (put, update) = match write.intent {
+            Intent::Put(item) => (Some(item), None),
+            Intent::Delete => (None, None),
+            Intent::Update { program, key } => (None, Some((program, key))),
+        };
+        match self.effect(batch.context, stored, (write.condition, update)) {
+            Effect::ConditionFails => {
+                let old = before.filter(|_| write.on_failure == ReturnOld::AllOld).cloned();
+                Err(Refusal::ConditionFailed { old })
+            }
+            Effect::Passes => Ok(put.map(Cow::Borrowed)),
+            Effect::Updates(after) => {
+                let after = after.map_err(Refusal::Update)?;
+                let nothing = before.is_none() && update.is_some_and(|it| it.0.only_removes());
+                Ok((!nothing).then_some(Cow::Owned(after)))
+            }
+        }
     }
 
     /// Stores a write that a committed transaction has prepared, together with its derived records.
@@ -341,24 +363,6 @@ fn check_updated_keys<E>(
     }
 }
 
-/// The item after a write.
-fn after<'c>(
-    batch: &WriteBatch,
-    write: &ItemWrite<'c>,
-    before: Option<&PackedItem>,
-) -> Result<Option<Cow<'c, PackedItem>>, Refusal> {
-    Ok(match &write.intent {
-        Intent::Put(item) => Some(Cow::Borrowed(*item)),
-        Intent::Delete => None,
-        Intent::Update { program, key } => {
-            let after = program.apply_packed(batch.context.semantics, before, key);
-            let after = after.map_err(Refusal::Update)?;
-            let nothing = before.is_none() && program.only_removes();
-            (!nothing).then_some(Cow::Owned(after))
-        }
-    })
-}
-
 /// The attributes that a write returns.
 fn attributes(
     write: &ItemWrite<'_>,
@@ -367,9 +371,7 @@ fn attributes(
 ) -> Option<PackedItem> {
     let parts = |item: Option<&PackedItem>| {
         let Intent::Update { program, .. } = &write.intent else { return None };
-        let roots = program.roots();
-        let parts = program.updated_parts(&item?.unpack_only(&|name| roots.contains(name)));
-        (!parts.is_empty()).then(|| PackedItem::pack(&parts))
+        program.updated_parts(item?)
     };
     match write.returns {
         ReturnValues::None => None,

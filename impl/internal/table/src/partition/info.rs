@@ -59,10 +59,11 @@ impl<E: Engine> Tables<E> {
     pub(crate) fn read_partition(
         &self,
         read: &partition::Read,
+        work_max: usize,
     ) -> Result<partition::Found, Stop<E::Error>> {
         match read {
             partition::Read::Scan { scan, from, progress } => {
-                self.scan_part(scan, *from, *progress)
+                self.scan_part(scan, *from, *progress, work_max)
             }
             partition::Read::Describe { table: name, index } => {
                 let table = self.find(name)?;

@@ -261,7 +261,7 @@ pub struct PageProgress {
     pub(crate) bytes: usize,
     /// The bytes that count toward the page's 1 MB limit.
     pub(crate) filled: usize,
-    /// The work that the filter and the projection have taken.
+    /// The work that the filter has taken.
     pub(crate) work: usize,
     /// The cost of fetching items from the table, for attributes that the index does not hold.
     pub(crate) fetched: Units,

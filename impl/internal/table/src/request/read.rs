@@ -5,8 +5,8 @@ use super::partition::{self, Redirect};
 use super::two_phase::{self, Location};
 use super::{Operation, backup, changes, global};
 use ringleader_item::{
-    BatchGet, Consumed, Get, KeysAndAttributes, ListTables, PackedItem, Page, Query, Rejection,
-    Scan, TableDetails, TableName, TransactGet,
+    BatchGet, Condition, Consumed, Get, KeysAndAttributes, ListTables, PackedItem, Page, Query,
+    Rejection, Scan, Select, TableDetails, TableName, TransactGet,
 };
 use ringleader_protocols::transaction::TransactionId;
 use std::collections::BTreeMap;
@@ -69,6 +69,21 @@ pub enum Read {
 }
 
 impl Read {
+    /// Returns the table, the filter and the selection of a query or a scan.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other read has a page")]
+    pub fn page(&self) -> Option<(&TableName, Option<&Condition>, &Select)> {
+        match self {
+            Self::Query(it) => Some((&it.table, it.filter.as_ref(), &it.select)),
+            Self::Scan(it) => Some((&it.table, it.filter.as_ref(), &it.select)),
+            Self::Partition(partition::Read::Scan { scan: it, .. }) => {
+                Some((&it.table, it.filter.as_ref(), &it.select))
+            }
+            Self::After(read, _) => read.page(),
+            _ => None,
+        }
+    }
+
     /// Returns the read to send next to the same group, if the result `found` shows that this read
     /// must wait for a lock.
     ///

@@ -8,12 +8,8 @@ use ringleader_item::{Refusal, Rejection};
 use ringleader_storage::engine::Engine;
 use std::fmt::Write as _;
 
-/// The `what` of a [`TableError::Damaged`] that really means that a snapshot is installed but not
-/// yet loaded. The enum cannot be given a separate variant for this.
-const NOT_LOADED: &str = "state that is still being loaded";
-
-/// The reason why a call did not complete. It is never a client's fault. Unless
-/// [`Tables::is_pending`] is true for the error, the replica must stop.
+/// The reason why a call did not complete. It is never a client's fault. Unless the error is
+/// [`TableError::Long`], or [`Tables::is_pending`] is true for it, the replica must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError<E> {
     /// The engine failed.
@@ -27,6 +23,12 @@ pub enum TableError<E> {
         /// The key in the engine.
         key: Vec<u8>,
     },
+    /// A snapshot is still being loaded, or another thread still computes a part of the entry.
+    #[error("the tables wait for other work")]
+    Pending,
+    /// A read that had to be short is not.
+    #[error("the read is too long for this thread")]
+    Long,
 }
 
 /// Formats the start of an engine key: its kind, table and token. The rest is an item's key, which
@@ -100,13 +102,14 @@ impl<E> Stop<E> {
 }
 
 impl<E: Engine> Tables<E> {
-    /// Whether a call failed only because the engine has yet to fetch or sync something. The call had no
+    /// Whether a call failed only because the engine has yet to fetch, sync or compute something. The call had no
     /// effect, and succeeds when it is repeated after the engine's jobs.
     #[must_use]
     pub fn is_pending(error: &TableError<E::Error>) -> bool {
         match error {
             TableError::Engine(error) => E::is_pending(error),
-            TableError::Damaged { what, .. } => *what == NOT_LOADED,
+            TableError::Pending => true,
+            TableError::Damaged { .. } | TableError::Long => false,
         }
     }
 
@@ -114,7 +117,7 @@ impl<E: Engine> Tables<E> {
     /// loading.
     pub(crate) fn check_loaded(&self) -> Result<(), TableError<E::Error>> {
         match self.loading {
-            Some(_) => Err(TableError::Damaged { what: NOT_LOADED, key: Vec::new() }),
+            Some(_) => Err(TableError::Pending),
             None => Ok(()),
         }
     }

@@ -1,5 +1,4 @@
-//! Bounds on the work and on the answer of one command or read. Commands and reads run on the thread
-//! that also sends heartbeats, so none may take long.
+//! Bounds on the work and on the answer of one command or read.
 //!
 //! Work is measured in the units of [`PackedItem::weight`](ringleader_item::PackedItem::weight). A
 //! bound that affects the result of a command is part of that command version's semantics, and must
@@ -9,12 +8,13 @@
 /// most 6 MiB, and this leaves room for the rest of the message.
 pub(crate) const ANSWER_ITEM_BYTES_MAX: usize = (6 << 20) - (128 << 10);
 
-/// The maximum work of a transaction. It is refused before a further part would exceed this. Only
+/// The maximum work of a write transaction. It is refused before a further part would exceed this. Only
 /// transactions on hundreds of thousands of tiny values come close.
 pub(crate) const TRANSACTION_WORK_MAX: usize = 2_000_000;
 
-/// The amount of filter and projection work after which a page, or a part of a batch, ends early.
-pub(crate) const PAGE_WORK_MAX: usize = 1_000_000;
+/// The work of a filter after which a page ends early. It takes a worker at most a few tenths of a
+/// second, so that no page times out.
+pub(crate) const PAGE_WORK_MAX: usize = 4_000_000;
 
 /// After writing this many bytes of global index entries, a command leaves the rest to the outbox.
 pub(crate) const INLINE_INDEX_BYTES_MAX: usize = 8 << 20;

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `layout`, `record`, `engine` | where things are in the engine, in which form, and how they are read |
 //! | `write_batch` | what one log entry changes |
+//! | `expressions` | evaluating conditions and updates, on another thread if they take long |
 //! | `table`, `counts` | the catalog's record of a table, and how much it holds |
 //! | `ownership` | which key hashes (tokens) the group owns |
 //! | `locks`, `watches` | locks and commit records, and the items that read transactions watch |
@@ -21,6 +22,7 @@ pub(crate) mod costs;
 pub(crate) mod counts;
 pub(crate) mod engine;
 mod error;
+pub(crate) mod expressions;
 pub(crate) mod floors;
 pub(crate) mod journal;
 pub(crate) mod layout;
@@ -44,6 +46,7 @@ pub(crate) use write_batch::WriteBatch;
 use self::changes::Changes;
 use self::costs::Meter;
 use self::counts::{Count, Counted};
+use self::expressions::Evaluations;
 use self::floors::Floors;
 use self::journal::Journals;
 use self::locks::Open;
@@ -91,6 +94,9 @@ pub struct Tables<E> {
     pub(crate) open: Open,
     pub(crate) samplers: Samplers,
     pub(crate) meter: Meter,
+    pub(crate) evaluations: Evaluations,
+    /// See [`Tables::set_inline_work`].
+    pub(crate) inline_work: usize,
     /// The latest digests that a check has requested, with their ids. They are kept only in memory.
     pub(crate) fingerprints: Vec<(u64, Vec<Option<u64>>)>,
     /// The group's members at the entry that is applied next.
@@ -132,6 +138,8 @@ impl<E: Engine> Tables<E> {
             open: Open::default(),
             samplers: Samplers::default(),
             meter: Meter::default(),
+            evaluations: Evaluations::default(),
+            inline_work: usize::MAX,
             fingerprints: Vec::new(),
             members: None,
             can_fork: true,

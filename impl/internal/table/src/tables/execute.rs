@@ -3,6 +3,7 @@
 use crate::item::write::ItemWrite;
 use crate::request::{Command, Operation, TableAnswer, Version};
 use crate::state::counts::Count;
+use crate::state::expressions::Evaluations;
 use crate::state::outboxes::Dating;
 use crate::state::tasks::Task;
 use crate::state::write_batch::Context;
@@ -15,7 +16,7 @@ impl<E: Engine> Tables<E> {
     /// Applies the command at `index` of the log, by the rules of its version.
     ///
     /// # Errors
-    /// When a read is pending. The call then had no effect and must be repeated.
+    /// When a read or a computation is pending. The call then had no effect and must be repeated.
     ///
     /// When the engine fails or returns damaged bytes. The replica must then stop, because
     /// continuing with the next entry would skip this one.
@@ -27,6 +28,9 @@ impl<E: Engine> Tables<E> {
         self.check_loaded()?;
         if index.0 <= self.engine.applied() {
             return Ok(TableAnswer::Repeated);
+        }
+        if !self.evaluations.begin_attempt() {
+            return Err(TableError::Pending);
         }
         let Command { now_unix_ms, index_lag_ms, held_gap_ms, version, .. } = *command;
         let semantics = if version == Version::V1 { Semantics::V1 } else { Semantics::V2 };
@@ -42,13 +46,17 @@ impl<E: Engine> Tables<E> {
             self.evaluate_once(&mut batch, command)
                 .and_then(|answer| self.follow_definitions(&mut batch).map(|()| answer))
         });
-        let answer = answer.map_err(TableError::Engine).flatten();
+        let mut answer = answer.map_err(TableError::Engine).flatten();
+        if answer.is_ok() && self.evaluations.has_guessed() {
+            answer = Err(TableError::Pending);
+        }
         self.meter.count_entry(index.0, before, self.engine.effort());
         self.samplers.settle(answer.is_ok());
         if answer.as_ref().is_err_and(Self::is_pending) {
             self.engine.note_pending_entry();
         }
         let answer = answer?;
+        self.evaluations = Evaluations::default();
         if self.store(&mut batch)? { Ok(answer) } else { self.execute(index, command) }
     }
 

@@ -10,6 +10,7 @@ pub mod recovery;
 pub use crate::state::costs::Costs;
 pub use crate::state::engine::Records;
 pub use crate::state::{TableError, Tables};
+pub use lookup::Collected;
 
 use crate::state::Loading;
 use ringleader_core::group::Membership;
@@ -31,6 +32,14 @@ impl<E: Engine> Tables<E> {
     /// The most work that an entry or a read has taken since these tables were opened.
     pub fn costs(&self) -> Costs {
         self.meter.highest()
+    }
+
+    /// Limits the work of expressions and pages on the calling thread, in the units of
+    /// [`PackedItem::weight`](ringleader_item::PackedItem::weight). Beyond it, a command
+    /// [offloads](Engine::offload) its expressions, and a short read is declined. The limit changes
+    /// no result. By default there is none.
+    pub fn set_inline_work(&mut self, work: usize) {
+        self.inline_work = work;
     }
 
     /// Sets the group's membership as of the entries that will be applied next.

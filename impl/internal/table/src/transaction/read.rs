@@ -1,8 +1,8 @@
 //! Reading the items of a read transaction that this group owns, all from one applied state.
 
 use super::write::refusal_of_key;
-use crate::item::read::{Holders, projection_work, size};
-use crate::state::limits::{ANSWER_ITEM_BYTES_MAX, TRANSACTION_WORK_MAX};
+use crate::item::read::{Holders, size};
+use crate::state::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Tables, layout};
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
@@ -23,7 +23,7 @@ impl<E: Engine> Tables<E> {
     ) -> Result<Moment, Stop<E::Error>> {
         let mut accounts: BTreeMap<TableName, Consumed> = BTreeMap::new();
         let (mut items, mut keys, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-        let (mut answer_bytes, mut work) = (0, 0);
+        let mut answer_bytes = 0;
         for (at, get) in gets.gets.iter().enumerate() {
             let table = self.find(&get.table)?;
             let key = table.definition.key_schema.key_of_attributes(&get.key);
@@ -37,7 +37,7 @@ impl<E: Engine> Tables<E> {
             }
             let size = size(stored.as_ref());
             bytes += size;
-            if bytes > TRANSACTION_SIZE_MAX || work > TRANSACTION_WORK_MAX {
+            if bytes > TRANSACTION_SIZE_MAX {
                 return Err(Refusal::TransactionTooLarge.into());
             }
             let units = Units::read(size, Price::Transaction);
@@ -50,7 +50,6 @@ impl<E: Engine> Tables<E> {
             }
             // A projection that selects nothing returns no item.
             let item = get.project(stored).filter(|item| item.size() > 0);
-            work += item.as_ref().filter(|_| get.projection.is_some()).map_or(0, projection_work);
             answer_bytes += item.as_ref().map_or(0, |item| item.as_bytes().len());
             if answer_bytes > ANSWER_ITEM_BYTES_MAX {
                 return Err(Refusal::TransactionTooLarge.into());

@@ -7,6 +7,7 @@
 use crate::item::batch::Sums;
 use crate::item::write::{Intent, ItemWrite, charge};
 use crate::request::{TableAnswer, Written};
+use crate::state::expressions::Effect;
 use crate::state::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
@@ -107,10 +108,13 @@ impl<E: Engine> Tables<E> {
         let key =
             table.definition.key_schema.key_of_attributes(&check.key).map_err(Refusal::Key)?;
         self.before_access(table, &key, Access::Write)?;
-        self.check_writable(&layout::item(table.id, &key))?;
-        let stored = self.stored(&layout::item(table.id, &key))?;
+        let key = layout::item(table.id, &key);
+        self.check_writable(&key)?;
+        let stored = self.stored(&key)?;
         charge(batch, stored.as_ref(), Some(&check.condition), false)?;
-        if !check.condition.holds_packed_under(batch.context.semantics, stored.as_ref()) {
+        let effect =
+            self.effect(batch.context, (&key, stored.as_ref()), (Some(&check.condition), None));
+        if matches!(effect, Effect::ConditionFails) {
             let wanted = check.return_values_on_failure == ringleader_item::ReturnOld::AllOld;
             return Err(Refusal::ConditionFailed { old: stored.filter(|_| wanted) }.into());
         }

@@ -4,7 +4,7 @@ use super::{two_phase, v1, v2, v3};
 use crate::request::{Found, Operation, Read, Version};
 
 /// A decoded read, together with the wire format that determines the form of its result. See
-/// [`Tables::lookup_versioned`](crate::Tables::lookup_versioned).
+/// [`Tables::collect`](crate::Tables::collect).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionedRead {
     pub(crate) read: Read,
@@ -18,6 +18,12 @@ impl VersionedRead {
     #[must_use]
     pub fn version(&self) -> Version {
         self.version
+    }
+
+    /// The read itself.
+    #[must_use]
+    pub fn read(&self) -> &Read {
+        &self.read
     }
 
     /// Removes from a result what a version 1 read cannot ask for: a table's options, and the

@@ -2,7 +2,8 @@
 
 use ringleader_core::ids::LogIndex;
 use ringleader_storage::engine::Engine;
-use ringleader_table::wire::{v1, v2, v3};
+use ringleader_table::request::Found;
+use ringleader_table::wire::{VersionedRead, v1, v2, v3};
 use ringleader_table::{TableError, Tables};
 
 type Result<T, E> = std::result::Result<T, TableError<<E as Engine>::Error>>;
@@ -30,14 +31,18 @@ impl<E: Engine> Versioned<E> for Tables<E> {
     }
 
     fn read_v1(&self, read: &v1::Read) -> Result<v1::Found, E> {
-        Ok(self.lookup_versioned(&read.clone().into())?.try_into().unwrap())
+        Ok(found(self, &read.clone().into())?.try_into().unwrap())
     }
 
     fn read_v2(&self, read: &v2::Read) -> Result<v2::Found, E> {
-        Ok(self.lookup_versioned(&read.clone().into())?.try_into().unwrap())
+        Ok(found(self, &read.clone().into())?.try_into().unwrap())
     }
 
     fn read_v3(&self, read: &v3::Read) -> Result<v3::Found, E> {
-        Ok(self.lookup_versioned(&read.clone().into())?.into())
+        Ok(found(self, &read.clone().into())?.into())
     }
+}
+
+fn found<E: Engine>(tables: &Tables<E>, read: &VersionedRead) -> Result<Found, E> {
+    Ok(read.finish(tables.collect(read, false)?))
 }

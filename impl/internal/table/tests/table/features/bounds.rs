@@ -4,17 +4,17 @@ use super::{expire, put_part, report, transaction, update};
 use crate::shop::*;
 use crate::versioned::Versioned;
 use ringleader_item::{
-    Action, AttributeValue, BatchGet, Called, CancellationReason, Condition, ConditionCheck, Get,
-    IndexProjection, IndexUpdate, Item, KeysAndAttributes, Operand, Path, Predicate, Projection,
-    Refusal, Rejection, ReturnCapacity, ReturnOld, Scan, Select, Step, TableStatus, TransactGet,
-    TransactPart, UpdateError, UpdateProgram, ValueStep, WrittenProjection,
+    Action, AttributeValue, CancellationReason, Condition, ConditionCheck, Get, IndexProjection,
+    IndexUpdate, Item, Operand, Path, Predicate, Refusal, Rejection, ReturnOld, ReturnValues, Scan,
+    Select, Step, TableStatus, TransactGet, TransactPart, Update, UpdateError, UpdateProgram,
+    ValueStep,
 };
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
-use ringleader_storage::store::{Store, StoreOptions};
-use ringleader_table::Tables;
+use ringleader_storage::store::{JobKind, Store, StoreOptions, View};
 use ringleader_table::wire::v1::{AnswerV1, Command, Found, Read};
 use ringleader_table::wire::v2;
+use ringleader_table::{TableError, Tables};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -106,42 +106,72 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
 }
 
 #[test]
-fn projecting_many_small_values_ends_a_read_early() {
-    let mut tables = replica();
-    let maps =
-        AttributeValue::L(vec![AttributeValue::M([("a".to_owned(), "".into())].into()); 55_000]);
-    let heavy = |number| order("ann", number, [("maps", maps.clone())]);
-    put_all(&mut tables, &(0..4).map(heavy).collect::<Vec<_>>());
-    let parts = Projection::new(&[Path::attribute("maps")]).unwrap();
-
-    let all = Scan { select: Select::Parts(parts.clone()), ..scan(None, None) };
-    assert_eq!(page(&tables, &Read::Scan(all)).unwrap().count, 1);
-
-    let keys: Vec<_> = (0..4).map(|number| key("ann", number)).collect();
-    let wanted = KeysAndAttributes {
-        keys: keys.clone(),
-        consistent_read: true,
-        projection: Some(parts.clone()),
-        written: WrittenProjection::default(),
+fn long_expressions_wait_for_another_thread_and_give_the_same_results() {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+    let store = Store::open_on(&disk, StoreOptions::new(1 << 20, 1)).unwrap();
+    let (mut tables, mut inline) =
+        (store.blocking(|| Tables::open(store.view(0)).unwrap()), replica());
+    store.blocking(|| run(&mut tables, &Command::CreateTable(shop())));
+    tables.set_inline_work(1_000);
+    let copy = Action::Set {
+        path: Path::attribute("copy"),
+        value: vec![ValueStep::Path(Path::attribute("zeros"))],
     };
-    let capacity = ReturnCapacity::None;
-    let batch =
-        BatchGet { tables: [(name("orders"), wanted)].into(), capacity, called: Called::new() };
-    let read = tables.read_v1(&Read::Items { batch, size_max: 2 << 20 }).unwrap();
-    let Found::Items { unprocessed, .. } = read else { panic!("{read:?}") };
-    assert_eq!(unprocessed[&name("orders")].keys, keys[1..]);
-
-    let projection = Some(parts);
-    let get = |key| Get {
+    let item =
+        |number| order("ann", number, [("zeros", AttributeValue::L(vec![0_u64.into(); 2_000]))]);
+    let copying = Update {
         table: name("orders"),
-        key,
-        consistent_read: true,
-        projection: projection.clone(),
-        capacity,
+        key: key("ann", 1),
+        update: UpdateProgram::new(vec![copy]).unwrap(),
+        condition: None,
+        return_values: ReturnValues::UpdatedNew,
+        return_values_on_failure: ReturnOld::None,
+        capacity: ringleader_item::ReturnCapacity::None,
+        metrics: ringleader_item::ReturnMetrics::None,
     };
-    let gets = TransactGet { gets: keys.into_iter().map(get).collect(), capacity };
-    let refused = Found::Refused(Refusal::TransactionTooLarge);
-    assert_eq!(tables.read_v1(&Read::Moment(gets)).unwrap(), refused);
+    let commands = [
+        (put(&item(0)), 0),
+        (put(&item(1)), 0),
+        (checks(2, &exists("zeros")), 2),
+        (checks(3, &exists("zeros")), 3),
+        (Command::Update(copying), 1),
+    ];
+    for (command, expected) in commands {
+        let (versioned, mut computed) = (v2::Command::new(command.clone(), 0), 0);
+        let answer = loop {
+            match tables.apply_v2(tables.applied().next(), &versioned) {
+                Ok(answer) => break answer,
+                Err(error) => assert!(Tables::<View>::is_pending(&error), "{error}"),
+            }
+            let job = store.take_job().expect("a pending entry has a job");
+            computed += usize::from(job.kind() == JobKind::Compute);
+            store.complete(job.run()).unwrap();
+        };
+        assert_eq!((answer, computed), (run_v2(&mut inline, command), expected));
+    }
+    assert!(store.blocking(|| contents(tables.engine())) == contents(inline.engine()));
+
+    let scan =
+        |limit| Read::Scan(Scan { limit, filter: Some(exists("copy")), ..scan(None, None) }).into();
+    inline.set_inline_work(6_000);
+    assert!(matches!(inline.lookup_short(&scan(None)), Err(TableError::Long)));
+    assert_eq!(
+        inline.lookup_short(&scan(Some(1))).unwrap(),
+        inline.lookup(&scan(Some(1))).unwrap()
+    );
+}
+
+#[test]
+fn the_values_of_a_filter_end_a_page_early() {
+    let mut tables = replica();
+    put_all(&mut tables, &(0..100).map(|number| order("ann", number, [])).collect::<Vec<_>>());
+    let contains = Step::Test(Predicate::Contains {
+        container: Operand::Value(AttributeValue::L(vec![AttributeValue::Null; 100_000])),
+        content: Operand::Path(Path::attribute("customer")),
+    });
+    let filter = Some(Condition::new(vec![contains]).unwrap());
+    let first = page(&tables, &Read::Scan(Scan { filter, ..scan(None, None) })).unwrap();
+    assert_eq!((first.scanned, first.count, first.last.is_some()), (40, 0, true));
 }
 
 #[test]
