@@ -52,7 +52,7 @@ class Cluster:
         for line in self.dev.stdout:
             node = re.match(r"node (\d+) .*\(process (\d+)\)", line)
             if node:
-                self.processes[int(node[1])] = int(node[2])
+                self.processes[len(self.processes)] = int(node[2])
             if line.startswith("ready"):
                 break
         else:

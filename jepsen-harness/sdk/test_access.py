@@ -230,7 +230,7 @@ def test_storage_nodes_without_credentials_behind_a_router(server, tmp_path):
             ["access", "list"],
             ["backup", "create", table],
             ["backup", "status"],
-            ["backup", "restore", "--archive", cluster.directory / "archive", "--table", table, "--as", "again"],
+            ["backup", "restore", "--archive", cluster.directory / "archive", "--table", table, "--as", "again", "--no-settings"],
             ["drain", "--node", "65", "--cancel"],
         ]:
             done = cluster.command(*arguments, caller=router)

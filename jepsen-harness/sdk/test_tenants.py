@@ -206,12 +206,14 @@ def test_no_operation_shows_or_changes_the_items_of_the_other(root, shared, orde
 
 def test_no_report_shows_a_key(root, shared):
     caller, other = shared.tenants
-    monitor = root.user(allow("ringleader:DescribeCluster"))
+    monitor, outsider = root.user(allow("ringleader:DescribeCluster")), root.user(allow("*"))
     for path in [
         "/metrics",
         *(f"/ringleader/{it}" for it in ["capacity", "cluster", "health", "partitions", "status"]),
     ]:
-        assert caller.http("GET", path)[0] == 403, path
-        status, text = monitor.http("GET", path)
-        assert (status, other.name in text) == (200, False), path
+        assert outsider.http("GET", path)[0] == 403, path
+        # The tenant is allowed every action, and a condition on keys does not limit one that shows none.
+        for reader in (monitor, caller):
+            status, text = reader.http("GET", path)
+            assert (status, other.name in text) == (200, False), path
     assert caller.http("GET", "/ringleader/flight")[0] == 403
