@@ -352,7 +352,7 @@ fn another_state_differs_from_a_summary_and_another_form_of_the_state_does_not()
     ));
     assert!(!differs(&state!(enum { B }, Item::B), &state!(enum { A }, Item::A)));
     // Logs hold summaries, so neither their layout nor the places may change.
-    assert_eq!((old.encode().len(), crc32c::crc32c(&old.encode())), (280, 0));
+    assert_eq!((old.encode().len(), crc32c::crc32c(&old.encode())), (280, 2_440_843_185));
 }
 
 #[test]
