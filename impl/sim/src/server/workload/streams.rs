@@ -158,7 +158,7 @@ impl Client {
     }
 
     /// Reads all pages of the list of shards. Shards may be added between pages, so a list of
-    /// several pages is reread until two consecutive results are equal.
+    /// several pages is reread until it has the parent of each shard, or stays the same.
     async fn list_shards(&mut self, stream: &Stream) -> Option<Vec<Value>> {
         let (limit, mut earlier) = (self.random.pick(&[2, 100, 100]), None);
         loop {
@@ -172,7 +172,12 @@ impl Client {
                 };
                 body["ExclusiveStartShardId"] = last.clone();
             }
-            if body.get("ExclusiveStartShardId").is_none() || earlier.as_ref() == Some(&shards) {
+            let is_listed =
+                |id: &Value| id.is_null() || shards.iter().any(|it| it["ShardId"] == *id);
+            let is_whole = shards.iter().all(|it| is_listed(&it["ParentShardId"]));
+            if body.get("ExclusiveStartShardId").is_none()
+                || earlier.as_ref().is_some_and(|it| is_whole || *it == shards)
+            {
                 return Some(shards);
             }
             earlier = Some(shards);
