@@ -193,8 +193,8 @@ impl Server {
         let client =
             BuildHasherDefault::<DefaultHasher>::new().hash_one((&user, context.ends.client.ip()));
         let memory = self.answers.reserve(&request, user, needs_leader).await?;
-        let content = CLIENT.scope(client, self.answer_call(request, context)).await?;
-        Ok(Output { content, _memory: memory })
+        let answer = CLIENT.scope(client, self.answer_call(request, context)).await?;
+        Ok(Output { content: answer, _memory: memory })
     }
 }
 

@@ -500,7 +500,7 @@ impl<S: ReplicatedState + 'static> Driver<S> {
                     self.disk().workers.run(task).map_err(NodeError::Thread)?;
                 }
                 HostAction::Reply { group, id, outcome } => {
-                    self.on_replica_reply(group, id.0, outcome)
+                    self.on_replica_reply(group, id.0, outcome);
                 }
                 HostAction::Assigned { id, result } => self.changes.assigned(id.0, result),
                 HostAction::Changed { group } => self.reported.push(group),

@@ -221,7 +221,7 @@ fn a_release_that_applies_a_command_differently_stops_and_can_be_rolled_back() {
 fn answers_that_differ_are_reported_although_the_states_are_equal() {
     let site = initialized(2);
     let [zero, one] = [0, 1].map(|id| {
-        let config = site.config(id).compare_interval(Duration::ZERO).priority((1 - id).into());
+        let config = site.config(id).compare_interval(Duration::ZERO).priority(1 - id);
         Member::start(config, Queue { offset: id.into(), ..Queue::default() }).unwrap()
     });
     report_when(&one, |it| it.leader == Some(0) && it.members[&0].agrees == Some(true));

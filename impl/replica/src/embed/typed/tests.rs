@@ -326,7 +326,7 @@ fn another_state_differs_from_a_summary_and_another_form_of_the_state_does_not()
     let differs = |new: &Summary, old: &Summary| new.compare(&old.encode()).unwrap().in_state;
     let old = state!(struct { n: u32, list: Vec<u8> }, Item { n: 1, list: vec![1, 2] });
     for other_state in [
-        summary(&BTreeMap::<String, ()>::new()),
+        summary(&BTreeMap::<String, u8>::new()),
         state!(struct { n: u64, list: Vec<u8> }, Item { n: 2, list: vec![1, 2] }),
         state!(struct { n: u32, list: Vec<u8>, new: u8 }, Item { n: 1, list: vec![2, 1], new: 0 }),
     ] {
