@@ -169,10 +169,15 @@ pub(crate) const BEHIND_MAX: Duration = Duration::from_millis(500);
 pub(crate) const LONG_READS_MAX: usize = 16;
 pub(crate) const LONG_READS_PER_TABLE: usize = 2;
 
-/// While a node has short requests, a long read keeps its turn for this many times as long as it
-/// has worked, so that the next one waits. The pause is bounded, so that no long read starves.
-pub(crate) const LONG_READ_PAUSE_FACTOR: u32 = 4;
-pub(crate) const LONG_READ_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// While a node has short requests, a long read keeps its turn for several times as long as it has
+/// worked. That leaves one table's long reads about a sixteenth of the cores. With many cores, the
+/// smallest factor still keeps the protocol thread mostly free.
+pub(crate) fn long_read_pause_factor(cores: usize) -> u32 {
+    (32 / u32::try_from(cores).unwrap_or(u32::MAX)).clamp(4, 16)
+}
+
+/// The longest pause after a long read. A node that has had no short request for as long makes none.
+pub(crate) const LONG_READ_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// How long a long read waits for its turn before it is refused. That leaves it time to finish
 /// within [`REQUEST_TIMEOUT`].

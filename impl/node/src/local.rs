@@ -42,6 +42,8 @@ pub(crate) struct Local<S: ReplicatedState> {
     /// The notification for the end of a driver turn, and a flag that is set while any task waits
     /// for it.
     turn: (Notify, Cell<bool>),
+    /// Whether a short request was answered, or a log record written, since the last long read.
+    pub(crate) has_short_work: Cell<bool>,
     pub(crate) space: Space,
     pub(crate) open_commit: OpenCommit,
     pub(crate) stopwatch: Rc<Stopwatch>,
@@ -75,6 +77,7 @@ impl<S: ReplicatedState> Local<S> {
             woken,
             progress,
             turn: Default::default(),
+            has_short_work: Cell::default(),
             space,
             open_commit: OpenCommit::default(),
             stopwatch: Rc::default(),

@@ -6,7 +6,8 @@ mod table;
 pub use table::UNKNOWN_COUNT;
 
 use crate::output::{
-    Members, push_attributes, push_item, push_list, push_object, push_stored, push_text,
+    Members, printed_length, push_attributes, push_item, push_list, push_object, push_stored,
+    push_text,
 };
 use account::{push_collections, push_consumed, push_consumed_list};
 use ringleader_item::{
@@ -225,6 +226,8 @@ fn push_written(out: &mut String, written: &Written) {
 }
 
 fn push_page(out: &mut String, page: &Page, consumed: Option<&Consumed>) {
+    // Growing the buffer item by item would copy a long page several times.
+    out.reserve(page.items.iter().flatten().map(printed_length).sum::<usize>() + 256);
     push_object(out, |members| {
         if let Some(items) = &page.items {
             push_list(members.next("Items"), items, push_item);

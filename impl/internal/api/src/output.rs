@@ -6,11 +6,15 @@ use base64::engine::general_purpose::STANDARD;
 use ringleader_item::{AttributeValue, Container, Item, Number, PackedItem, PackedSink, Scalar};
 use std::fmt::Write as _;
 
+/// Estimates the length of an item's JSON. Quotes, type names and braces make up much of an item
+/// with short values.
+pub(crate) fn printed_length(item: &PackedItem) -> usize {
+    item.as_bytes().len() + 128
+}
+
 /// Appends an item as JSON.
 pub(crate) fn push_item(out: &mut String, item: &PackedItem) {
-    // Reserve extra room, because quotes, type names and braces make up much of an item with short
-    // values.
-    out.reserve(item.as_bytes().len() + 128);
+    out.reserve(printed_length(item));
     out.push('{');
     let mut printer = Printer { out, is_text: true };
     item.tell(&mut printer);

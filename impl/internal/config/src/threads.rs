@@ -1,7 +1,7 @@
 //! Chooses the number of front-end threads of a process.
 
 use super::Config;
-use ringleader_system::process::cores;
+use ringleader_system::cores;
 
 const THREADS_MAX: usize = 64;
 

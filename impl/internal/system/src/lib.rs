@@ -31,8 +31,8 @@ pub use copy::copy_directory;
 pub use master_keys::{MasterKeys, OpenError, data_key, new_secret};
 pub use random::Random;
 pub use ringleader_node::system::{
-    Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, connect, failpoint, files, limit,
-    loses, paced, paced_timeout, too_slow, while_connecting, with_variable,
+    Call, Hint, Limit, Listener, Stream, Work, blocking, boot_id, connect, cores, failpoint, files,
+    limit, loses, paced, paced_timeout, too_slow, while_connecting, with_variable,
 };
 pub use text::{decode_text, read_text};
 

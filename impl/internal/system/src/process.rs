@@ -1,5 +1,5 @@
-//! Process-wide resources: the cores, the standard streams, the mode and owner of new files, and
-//! the limit on file descriptors.
+//! Process-wide resources: the standard streams, the mode and owner of new files, and the limit
+//! on file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
@@ -12,12 +12,6 @@ use rustix::process::{Resource, Rlimit, geteuid, getrlimit, setrlimit, umask};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
-
-/// Returns the number of cores that the process may use. A simulated process has one.
-pub fn cores() -> usize {
-    let cores = simulated().is_none().then(std::thread::available_parallelism);
-    cores.and_then(Result::ok).map_or(1, usize::from)
-}
 
 /// Prints a line to standard output. Errors are ignored, because the process should keep running if
 /// the reader has closed the pipe.

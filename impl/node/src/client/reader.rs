@@ -38,6 +38,11 @@ impl<S: ReplicatedState> Reader<S> {
         })?
     }
 
+    /// Notes that a direct read has answered a client, so that long reads give way to such reads.
+    pub fn note_answered(&self) {
+        self.local.has_short_work.set(true);
+    }
+
     /// Returns the term in which this replica leads, if its lease lets it answer a strong read alone now.
     #[must_use]
     pub fn leased_term(&self) -> Option<Term> {

@@ -9,23 +9,23 @@ use super::requests::Number;
 use crate::error::NodeError;
 use crate::input::{Client, Input, LongReadEnd};
 use crate::limits::{
-    LONG_READ_PAUSE_FACTOR, LONG_READ_PAUSE_MAX, LONG_READ_WAIT_MAX, LONG_READS_MAX,
-    LONG_READS_PER_TABLE, STORE_PROGRESS_MAX,
+    LONG_READ_PAUSE_MAX, LONG_READ_WAIT_MAX, LONG_READS_MAX, LONG_READS_PER_TABLE,
+    STORE_PROGRESS_MAX, long_read_pause_factor,
 };
 use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
-use crate::system::{Work, blocking};
+use crate::system::{Work, blocking, cores};
 use ringleader_protocols::host::GroupId;
 use ringleader_replica::{LongRead, Outcome as ReplicaOutcome, ReplicatedState, StateError};
 use ringleader_wire::peer::Response;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// A queue in which long reads wait for their turn.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,10 +42,9 @@ enum Queue {
 pub(super) struct Turns {
     /// The queues in which some read waits or has its turn.
     queues: RefCell<BTreeMap<Queue, Weak<Semaphore>>>,
-    /// The number of long reads that have not been answered.
-    open: Cell<usize>,
-    /// Whether the driver had other requests to serve at the end of its last turn.
-    has_short_work: Cell<bool>,
+    /// When a long read last found that the node had served short requests.
+    last_short_work: Cell<Option<Instant>>,
+    pause_factor: OnceCell<u32>,
 }
 
 impl Turns {
@@ -109,17 +108,15 @@ async fn run<S: ReplicatedState + 'static>(
     }
 }
 
-/// Waits for as long as the node has short requests to serve, but for at most a multiple of the
-/// time that a long read has taken. A busy node thus gives most of its cores to short requests.
+/// Pauses after a long read, if the node has lately served short requests. Those then seldom find
+/// the protocol thread or the cores taken. The pause grows if the read had to wait for a core.
 async fn give_way<S: ReplicatedState>(local: &Local<S>, turns: &Turns, took: Duration) {
-    let serving = async {
-        while turns.has_short_work.get() {
-            local.next_turn().await;
-        }
-    };
-    // The timer cannot measure less than a millisecond.
-    if took >= Duration::from_millis(1) {
-        let _ = timeout((LONG_READ_PAUSE_FACTOR * took).min(LONG_READ_PAUSE_MAX), serving).await;
+    if local.has_short_work.take() {
+        turns.last_short_work.set(Some(Instant::now()));
+    }
+    if turns.last_short_work.get().is_some_and(|at| at.elapsed() < LONG_READ_PAUSE_MAX) {
+        let factor = *turns.pause_factor.get_or_init(|| long_read_pause_factor(cores()));
+        sleep((factor * took).min(LONG_READ_PAUSE_MAX)).await;
     }
 }
 
@@ -134,11 +131,11 @@ impl<S: ReplicatedState + 'static> Driver<S> {
         let read = if let ReplicaOutcome::Done(it) = &outcome { S::long_read(it) } else { None };
         let Some((read, client)) = read.and_then(|it| Some((it, self.requests.client_of(number)?)))
         else {
+            self.local.has_short_work.set(true);
             return self.on_reply(number, outcome);
         };
         let (local, turns) = (Rc::clone(&self.local), Rc::clone(&self.turns));
         let inputs = self.services.inputs.clone();
-        turns.open.update(|it| it + 1);
         self.services.spawner.spawn(async move {
             let (_turn, ended) =
                 match timeout(LONG_READ_WAIT_MAX, admit(&turns, client, read)).await {
@@ -152,18 +149,11 @@ impl<S: ReplicatedState + 'static> Driver<S> {
         });
     }
 
-    /// Notes whether any short request is open, or an entry is being written for one.
-    pub(super) fn note_short_work(&self) {
-        let is_writing = self.disk.as_ref().is_some_and(|it| !it.log.queue().is_empty());
-        self.turns.has_short_work.set(is_writing || self.requests.len() > self.turns.open.get());
-    }
-
     pub(super) fn on_long_read(
         &mut self,
         number: Number,
         ended: LongReadEnd,
     ) -> Result<(), NodeError> {
-        self.turns.open.update(|it| it - 1);
         match (ended?, self.requests.client(number).is_some()) {
             (Some(outcome), _) => self.on_reply(number, outcome),
             (None, true) => self.requests.end(number, Outcome::Refused(RefusedBecause::Behind)),

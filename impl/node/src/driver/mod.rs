@@ -509,6 +509,7 @@ impl<S: ReplicatedState + 'static> Driver<S> {
             }
         }
         if let Some(disk) = &self.disk {
+            self.local.has_short_work.update(|it| it || !records.is_empty());
             disk.log.queue().push_all(records);
             if !disk.log.queue().is_empty() {
                 self.local.open_commit.begin(self.instant);
@@ -563,7 +564,6 @@ impl<S: ReplicatedState + 'static> Driver<S> {
         if !self.reported.is_empty() {
             self.local.wake_driver();
         }
-        self.note_short_work();
         self.local.end_turn();
         Ok(())
     }

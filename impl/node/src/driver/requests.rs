@@ -181,11 +181,6 @@ impl Requests {
         self.clients.get_mut(&number).map(Box::as_mut)
     }
 
-    /// Returns the number of open requests.
-    pub(super) fn len(&self) -> usize {
-        self.clients.len() + self.peers.len()
-    }
-
     /// Returns who has sent a request, if it is still open.
     pub(super) fn client_of(&self, number: Number) -> Option<Client> {
         let local = self.clients.get(&number).map(|it| Client::Local(it.request.client));

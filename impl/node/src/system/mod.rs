@@ -222,6 +222,13 @@ pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
         .map_err(|_| io::Error::other("the system has no random numbers"))
 }
 
+/// Returns the number of cores that the process may use. A simulated process has one.
+#[must_use]
+pub fn cores() -> usize {
+    let cores = simulated().is_none().then(std::thread::available_parallelism);
+    cores.and_then(Result::ok).map_or(1, usize::from)
+}
+
 /// Returns the value of a size limit, which is `usual` unless a simulator lowers it.
 #[inline]
 #[must_use]

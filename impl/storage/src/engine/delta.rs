@@ -1,7 +1,8 @@
 //! The delta: changes in memory that the disk does not hold yet.
 //!
 //! Keys and values live in one arena, each value right after its key until it outgrows its space. So a
-//! change needs no allocation of its own, and a delta of millions of keys is freed in one step.
+//! change needs no allocation of its own, and a delta of millions of keys is freed in one step. A long
+//! value can instead be adopted with its allocation, which saves copying it.
 
 use std::ops::Bound;
 
@@ -19,6 +20,9 @@ const HEADER_LENGTH: usize = 4 * size_of::<usize>();
 /// The value length of a deleted key.
 const DELETED: usize = usize::MAX;
 
+/// The `room` of an adopted value, whose `value_at` is an index of [`Arena::adopted`].
+const ADOPTED: usize = usize::MAX;
+
 #[derive(Clone, Copy)]
 struct Header {
     key_length: usize,
@@ -32,11 +36,16 @@ struct Header {
 /// The buffer that holds all headers, keys and values. An entry is identified by the offset of its
 /// header.
 #[derive(Debug, Default)]
-struct Arena(Vec<u8>);
+struct Arena {
+    bytes: Vec<u8>,
+    /// The adopted values. One that has been replaced is empty.
+    adopted: Vec<Vec<u8>>,
+    adopted_bytes: usize,
+}
 
 impl Arena {
     fn header(&self, at: usize) -> Header {
-        let (words, _) = self.0[at..at + HEADER_LENGTH].as_chunks();
+        let (words, _) = self.bytes[at..at + HEADER_LENGTH].as_chunks();
         let word = |nth: usize| usize::from_ne_bytes(words[nth]);
         Header { key_length: word(0), value_at: word(1), value_length: word(2), room: word(3) }
     }
@@ -44,39 +53,61 @@ impl Arena {
     fn set_header(&mut self, at: usize, header: Header) {
         let words = [header.key_length, header.value_at, header.value_length, header.room];
         let bytes = words.map(usize::to_ne_bytes);
-        self.0[at..at + HEADER_LENGTH].copy_from_slice(bytes.as_flattened());
+        self.bytes[at..at + HEADER_LENGTH].copy_from_slice(bytes.as_flattened());
     }
 
     fn key(&self, at: usize) -> &[u8] {
-        &self.0[at + HEADER_LENGTH..][..self.header(at).key_length]
+        &self.bytes[at + HEADER_LENGTH..][..self.header(at).key_length]
     }
 
     fn value(&self, at: usize) -> Option<&[u8]> {
-        let Header { value_at, value_length, .. } = self.header(at);
-        (value_length != DELETED).then(|| &self.0[value_at..][..value_length])
+        let Header { value_at, value_length, room, .. } = self.header(at);
+        if room == ADOPTED {
+            return Some(&self.adopted[value_at]);
+        }
+        (value_length != DELETED).then(|| &self.bytes[value_at..][..value_length])
     }
 
     /// Adds a key without a value, and returns the entry's offset.
     fn add(&mut self, key: &[u8]) -> usize {
-        let (at, key_length) = (self.0.len(), key.len());
-        self.0.resize(at + HEADER_LENGTH, 0);
-        self.0.extend_from_slice(key);
+        let (at, key_length) = (self.bytes.len(), key.len());
+        self.bytes.resize(at + HEADER_LENGTH, 0);
+        self.bytes.extend_from_slice(key);
         self.set_header(at, Header { key_length, value_at: 0, value_length: DELETED, room: 0 });
         at
     }
 
+    /// Frees an entry's value if it is adopted, and returns the header for its next value.
+    fn release(&mut self, at: usize) -> Header {
+        let header = self.header(at);
+        if header.room != ADOPTED {
+            return header;
+        }
+        self.adopted_bytes -= std::mem::take(&mut self.adopted[header.value_at]).len();
+        Header { value_at: 0, room: 0, ..header }
+    }
+
+    fn adopt_value(&mut self, at: usize, mut value: Vec<u8>) {
+        let (value_at, value_length) = (self.adopted.len(), value.len());
+        let header = Header { value_at, value_length, room: ADOPTED, ..self.release(at) };
+        self.set_header(at, header);
+        value.shrink_to_fit();
+        self.adopted_bytes += size_of_val(&value) + value_length;
+        self.adopted.push(value);
+    }
+
     fn set_value(&mut self, at: usize, value: Option<&[u8]>) {
-        let mut header = self.header(at);
+        let mut header = self.release(at);
         header.value_length = value.map_or(DELETED, <[u8]>::len);
         let value = value.unwrap_or_default();
         if value.len() > header.room {
             // Grow the room by at least half, so that a slowly growing value does not move on every
             // write.
             header.room = value.len().max(header.room + header.room / 2);
-            header.value_at = self.0.len();
-            self.0.resize(header.value_at + header.room, 0);
+            header.value_at = self.bytes.len();
+            self.bytes.resize(header.value_at + header.room, 0);
         }
-        self.0[header.value_at..][..value.len()].copy_from_slice(value);
+        self.bytes[header.value_at..][..value.len()].copy_from_slice(value);
         self.set_header(at, header);
     }
 }
@@ -104,13 +135,14 @@ impl Delta {
     /// Returns an empty delta with capacity for as much as this one holds, because growing a large
     /// delta is slow.
     pub(crate) fn next(&self) -> Self {
-        let arena = Arena(Vec::with_capacity(self.arena.0.len()));
+        let arena = Arena { bytes: Vec::with_capacity(self.arena.bytes.len()), ..Arena::default() };
         Self { arena, table: HashTable::with_capacity(self.table.len()), ..Self::default() }
     }
 
     /// Returns the memory in use: keys, values, the unused room of values, and overhead.
     pub(crate) fn bytes(&self) -> usize {
-        self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
+        let overhead = self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH);
+        self.arena.bytes.len() + self.arena.adopted_bytes + overhead
     }
 
     /// Returns a key's entry, if the key was changed in this delta. The caller hashes the key, so that
@@ -126,13 +158,23 @@ impl Delta {
 
     /// Records a key's newest value. `hash` is as for [`Delta::get`].
     pub(crate) fn set(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
-        let at = self.find(hash, key).unwrap_or_else(|| {
+        let at = self.find_or_add(hash, key);
+        self.arena.set_value(at, value);
+    }
+
+    /// Does what [`Delta::set`] does, without copying the value.
+    pub(crate) fn adopt(&mut self, hash: u64, key: &[u8], value: Vec<u8>) {
+        let at = self.find_or_add(hash, key);
+        self.arena.adopt_value(at, value);
+    }
+
+    fn find_or_add(&mut self, hash: u64, key: &[u8]) -> usize {
+        self.find(hash, key).unwrap_or_else(|| {
             let at = self.arena.add(key);
             self.table.insert_unique(hash, (hash, at), |it| it.0);
             self.order.insert(at, |at| self.arena.key(at));
             at
-        });
-        self.arena.set_value(at, value);
+        })
     }
 
     /// Returns all entries in ascending order of keys.
@@ -167,12 +209,15 @@ mod tests {
     proptest! {
         #[test]
         fn values_grow_shrink_and_go_as_in_a_map(
-            changes in vec((vec(0_u8..2, 0..3), option::of(vec(any::<u8>(), 0..40))), 0..100),
+            changes in vec((vec(0_u8..2, 0..3), option::of(vec(any::<u8>(), 0..40)), any::<bool>()), 0..100),
         ) {
             let (mut delta, mut expected) = (Delta::default(), BTreeMap::new());
-            for (key, value) in &changes {
+            for (key, value, is_adopted) in &changes {
                 assert_eq!(delta.get(hash(key), key).map(|it| it.1), expected.insert(&key[..], value.as_deref()));
-                delta.set(hash(key), key, value.as_deref());
+                match value {
+                    Some(value) if *is_adopted => delta.adopt(hash(key), key, value.clone()),
+                    _ => delta.set(hash(key), key, value.as_deref()),
+                }
                 assert!(delta.entries().eq(expected.clone()));
             }
         }
@@ -189,11 +234,22 @@ mod tests {
                     delta.set(hash(&key), &key, Some(&[0; 10]));
                 }
                 // Do not count the arena's spare capacity, because untouched pages take no memory.
-                delta.arena.0.shrink_to_fit();
+                delta.arena.bytes.shrink_to_fit();
             };
             let held = usize::try_from(allocation_counter::measure(fill).bytes_current).unwrap();
             assert!((held..held * 5 / 4).contains(&delta.bytes()), "{held}, {}", delta.bytes());
         }
+    }
+
+    #[test]
+    fn an_adopted_value_is_not_copied_and_counts_until_it_is_replaced() {
+        let (mut delta, value) = (Delta::default(), vec![7; 100_000]);
+        let address = value.as_ptr();
+        delta.adopt(hash(b"key"), b"key", value);
+        assert_eq!(delta.get(hash(b"key"), b"key").unwrap().1.unwrap().as_ptr(), address);
+        assert!((100_000..101_000).contains(&delta.bytes()), "{}", delta.bytes());
+        delta.set(hash(b"key"), b"key", None);
+        assert!(delta.bytes() < 1_000, "{}", delta.bytes());
     }
 
     #[test]

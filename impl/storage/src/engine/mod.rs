@@ -139,6 +139,15 @@ pub trait Engine {
     /// When `index` is not above [`Engine::applied`], or the underlying storage fails.
     fn apply(&mut self, index: u64, changes: &[Change]) -> Result<(), Self::Error>;
 
+    /// Does what [`Engine::apply`] does, but may take long values instead of copying them. On
+    /// success, only the keys of `changes` are sure to be left.
+    ///
+    /// # Errors
+    /// The same as for [`Engine::apply`].
+    fn apply_taking(&mut self, index: u64, changes: &mut [Change]) -> Result<(), Self::Error> {
+        self.apply(index, changes)
+    }
+
     /// Returns the index of the last applied entry, or 0 if there is none.
     fn applied(&self) -> u64;
 

@@ -31,7 +31,7 @@ const BATCH_RANGES_MAX: usize = 16;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// A scan fetches twice as much as it has read so far, within these limits.
-pub(super) const CHUNK_BYTES_MIN: usize = 16 << 10;
+pub(super) const CHUNK_BYTES_MIN: usize = 64 << 10;
 pub(super) const CHUNK_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]

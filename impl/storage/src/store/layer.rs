@@ -73,10 +73,15 @@ impl Layer {
     }
 
     fn set(&mut self, space: Space, hash: u64, key: &[u8], value: Option<&[u8]>) {
+        self.change(space, |rows| rows.set(hash, key, value));
+    }
+
+    fn change(&mut self, space: Space, change: impl FnOnce(&mut Delta)) {
         let rows = &mut self.shard(space).rows;
         let before = rows.bytes();
-        rows.set(hash, key, value);
-        self.bytes += rows.bytes() - before;
+        change(rows);
+        let after = rows.bytes();
+        self.bytes = self.bytes - before + after;
     }
 
     /// Returns all entries, ordered by space and key.
@@ -187,6 +192,13 @@ impl Layers {
             self.delta.shard(space).rows = last.rows.next();
         }
         self.delta.set(space, hash, key, value);
+    }
+
+    /// Records a put without copying its value.
+    pub(super) fn put_long(&mut self, space: Space, key: &[u8], value: Vec<u8>) {
+        self.set(space, key, Some(&[]));
+        let hash = self.hash(key);
+        self.delta.change(space, |rows| rows.adopt(hash, key, value));
     }
 
     pub(super) fn prepare(&self) -> Prepared {

@@ -14,6 +14,9 @@ use super::span::{Direction, End, Span, SpanSet};
 use super::{State, Store};
 use crate::engine::{Change, Effort, Engine, PartError, StageError, snapshot};
 
+/// The length from which a value keeps its own allocation in the delta.
+const TAKEN_LENGTH_MIN: usize = 16 << 10;
+
 /// One replica's part of a [`Store`]. Clones share their state.
 ///
 /// Outside [`Store::blocking`], no call waits for a disk. A call that needs the disk returns
@@ -177,6 +180,21 @@ impl Engine for View {
 
     fn apply(&mut self, index: u64, changes: &[Change]) -> Result<()> {
         self.advance(index, |layers, layout| write(layers, layout, changes))
+    }
+
+    fn apply_taking(&mut self, index: u64, changes: &mut [Change]) -> Result<()> {
+        self.advance(index, |layers, layout| {
+            for change in changes {
+                match change {
+                    Change::Put { key, value } if value.len() >= TAKEN_LENGTH_MIN => {
+                        layers.put_long(layout.space_of(key), key, std::mem::take(value));
+                    }
+                    Change::Put { .. } | Change::Delete { .. } => {
+                        write(layers, layout, std::slice::from_ref(change));
+                    }
+                }
+            }
+        })
     }
 
     fn applied(&self) -> u64 {

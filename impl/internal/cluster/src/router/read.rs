@@ -121,6 +121,7 @@ impl Router {
         look: impl FnOnce(&NodeState) -> T,
     ) -> Option<T> {
         let link = self.link(self.group_of(target));
+        link.reader.note_answered();
         match consistency {
             Consistency::Strong => link.reader.read(look),
             Consistency::Eventual | Consistency::Fresh => link.reader.read_eventual(|state| {
@@ -257,9 +258,8 @@ impl Router {
         loop {
             let miss = match outcome {
                 Outcome::Done(bytes) => {
-                    return Ok(
-                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await?
-                    );
+                    let work = size::of_copying(bytes.len());
+                    return Ok(workers::run(work, move || encoding::positioned(&bytes)).await?);
                 }
                 Outcome::Unknown => (Miss::Unknown, None),
                 Outcome::Refused(because) => (miss_of(because), Some(because)),

@@ -18,6 +18,12 @@ pub(crate) fn of_filter(filter: &Condition) -> usize {
     filter.cost(0)
 }
 
+/// Returns the size of a request that takes as long to parse as this many bytes of packed items
+/// take to check or to print. For a page of usual size, that is less than a trip to a worker.
+pub(crate) fn of_copying(bytes: usize) -> usize {
+    bytes / 8
+}
+
 fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }
@@ -87,7 +93,7 @@ pub(crate) fn of_transaction(write: &TransactWrite) -> usize {
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers hold no items")]
 pub fn of_answer(answer: &ApiAnswer) -> usize {
-    match answer {
+    of_copying(match answer {
         ApiAnswer::PutItem(it) | ApiAnswer::UpdateItem(it) | ApiAnswer::DeleteItem(it) => {
             of_items(&it.attributes)
         }
@@ -101,5 +107,5 @@ pub fn of_answer(answer: &ApiAnswer) -> usize {
         }
         ApiAnswer::TransactGetItems { items, .. } => of_items(items.iter().flatten()),
         _ => 0,
-    }
+    })
 }

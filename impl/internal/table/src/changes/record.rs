@@ -2,7 +2,7 @@
 
 use crate::state::changes::{Head, damaged, decode, record_key};
 use crate::state::limits::{BACKGROUND_BYTES_MAX, TASK_KEYS_MAX};
-use crate::state::record::encode;
+use crate::state::record::encode_with_items;
 use crate::state::{Stop, Table, Tables, WriteBatch};
 use ringleader_item::{Cause, ChangeRecord, PackedItem, RETENTION_MS, Rejection, TableId};
 use ringleader_storage::engine::Engine;
@@ -95,7 +95,7 @@ impl<E: Engine> Tables<E> {
         let head = self.changes.head_mut(batch, table.id);
         let stamp = head.log.append(now_unix_ms, is_for_indexes);
         let header = Header { unix_ms: stamp.unix_ms, is_for_stream, is_for_indexes };
-        let bytes = encode(&(header, cause, old, new));
+        let bytes = encode_with_items(&(header, cause, old, new), [old, new]);
         let is_oldest = is_for_stream && head.oldest_unix_ms.is_none();
         if is_oldest {
             head.oldest_unix_ms = Some(stamp.unix_ms);

@@ -28,8 +28,8 @@ pub(crate) type Expressions<'c> = (Option<&'c Condition>, Option<(&'c UpdateProg
 #[derive(Debug)]
 struct Computation {
     log_index: u64,
-    /// The stored item. An attempt may only have guessed that there is none.
-    before: Option<PackedItem>,
+    /// Whether there was a stored item. An attempt may only have guessed that there is none.
+    has_item: bool,
     effect: OnceLock<Effect>,
 }
 
@@ -100,17 +100,17 @@ impl<E: Engine> Tables<E> {
             return effect_of(semantics, before, (condition, update));
         }
         let is_current =
-            |it: &Arc<Computation>| it.log_index == log_index && it.before.as_ref() == before;
+            |it: &Arc<Computation>| it.log_index == log_index && it.has_item == before.is_some();
         if !state.computations.get(key).is_some_and(is_current) {
             let (before, effect) = (before.cloned(), OnceLock::new());
-            let new = Arc::new(Computation { log_index, before, effect });
+            let new = Arc::new(Computation { log_index, has_item: before.is_some(), effect });
             state.computations.insert(key.to_vec(), Arc::clone(&new));
             let condition = condition.cloned();
             let update = update.map(|(program, key)| (program.clone(), key.clone()));
             self.engine.offload(Box::new(move || {
                 let update = update.as_ref().map(|(program, key)| (program, key));
                 let expressions = (condition.as_ref(), update);
-                new.effect.get_or_init(|| effect_of(semantics, new.before.as_ref(), expressions));
+                new.effect.get_or_init(|| effect_of(semantics, before.as_ref(), expressions));
             }));
         }
         let effect = state.computations[key].effect.get().cloned();

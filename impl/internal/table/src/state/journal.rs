@@ -117,7 +117,7 @@ impl Journals {
             return;
         }
         let sequence = journal.next;
-        let bytes = record::encode(&(sequence, unix_ms, key, old, new));
+        let bytes = record::encode_with_items(&(sequence, unix_ms, key, old, new), [old, new]);
         journal.next += 1;
         journal.bytes += bytes.len() as u64;
         batch.put(record_key(table, sequence), bytes);

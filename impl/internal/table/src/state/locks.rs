@@ -133,13 +133,18 @@ impl Open {
     }
 
     /// Applies the changes of the log entry at `index` to the in-memory copy.
-    pub(crate) fn update(&mut self, index: u64, changes: &[Change]) {
+    pub(crate) fn update(&mut self, index: u64, changes: &[Change], records: &[Change]) {
         self.writes.note(index, changes);
-        for change in changes.iter().filter(|it| (LOCKS..=FLOOR).contains(&it.key()[0])) {
+        for change in records {
             let value =
                 if let Change::Put { value, .. } = change { Some(&value[..]) } else { None };
             self.set(change.key(), value).expect("the entry has just encoded this record");
         }
+    }
+
+    /// Returns the changes whose values [`Self::update`] needs.
+    pub(crate) fn records_among(changes: &[Change]) -> Vec<Change> {
+        changes.iter().filter(|it| (LOCKS..=FLOOR).contains(&it.key()[0])).cloned().collect()
     }
 
     /// Drops the locks and commit records in the ranges that a fork has handed over.

@@ -167,7 +167,7 @@ impl<E: Engine> Tables<E> {
     /// Updates the in-memory state after `batch` has been written to the engine.
     pub(crate) fn update_memory(&mut self, batch: &mut WriteBatch) {
         self.floors.update(take(&mut batch.floors), &batch.changes);
-        self.open.update(batch.context.log_index, &batch.changes);
+        self.open.update(batch.context.log_index, &batch.changes, &take(&mut batch.open_records));
         if let Some(work) = batch.background.take() {
             self.turns.record(work);
         }

@@ -33,6 +33,8 @@ pub(crate) struct Context {
 pub(crate) struct WriteBatch {
     pub(crate) context: Context,
     pub(crate) changes: Vec<Change>,
+    /// Copies of the changes to locks and commit records, made before the engine takes the values.
+    pub(crate) open_records: Vec<Change>,
     /// The tables that change, with `None` for those that are removed.
     pub(crate) catalog: BTreeMap<TableName, Option<Table>>,
     /// The new cursors of tasks that start or continue, with `None` for tasks that end.

@@ -4,6 +4,7 @@ use crate::item::write::ItemWrite;
 use crate::request::{Command, Operation, TableAnswer, Version};
 use crate::state::counts::Count;
 use crate::state::expressions::Evaluations;
+use crate::state::locks::Open;
 use crate::state::outboxes::Dating;
 use crate::state::tasks::Task;
 use crate::state::write_batch::Context;
@@ -65,6 +66,7 @@ impl<E: Engine> Tables<E> {
     pub(super) fn store(&mut self, batch: &mut WriteBatch) -> Result<bool, TableError<E::Error>> {
         let index = batch.context.log_index;
         batch.finish(|counted| self.count(counted));
+        batch.open_records = Open::records_among(&batch.changes);
         if let Some(mut fork) = batch.fork.take() {
             fork.initial.finish(|_| Count::default());
             let child = self.engine.fork(index, &batch.changes, &fork.moved, &fork.initial.changes);
@@ -78,7 +80,7 @@ impl<E: Engine> Tables<E> {
             self.update_memory(batch);
             debug_assert!(self.owns_locked_items(), "PARTITION-1: a fork has left a lock behind");
         } else {
-            self.engine.apply(index, &batch.changes).map_err(TableError::Engine)?;
+            self.engine.apply_taking(index, &mut batch.changes).map_err(TableError::Engine)?;
             self.update_memory(batch);
         }
         Ok(true)
