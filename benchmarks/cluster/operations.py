@@ -94,7 +94,7 @@ def commands(cluster: Ringleader, seconds: float) -> Json:
     def run(command: str) -> None:
         subprocess.run([cluster.server, command, f"--endpoint=http://{cluster.clients[0]}"], capture_output=True, check=True)
 
-    return {it: timed(partial(run, it), seconds) for it in ("status", "settings", "clock", "advise", "safe-to-stop", "check")}
+    return {it: timed(partial(run, it), seconds) for it in ("status", "settings", "clock", "safe-to-stop", "check")}
 
 
 @contextmanager

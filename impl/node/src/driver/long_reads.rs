@@ -110,8 +110,8 @@ async fn run<S: ReplicatedState + 'static>(
 
 /// Pauses after a long read, if the node has lately served short requests. Those then seldom find
 /// the protocol thread or the cores taken. The pause grows if the read had to wait for a core.
-async fn give_way<S: ReplicatedState>(local: &Local<S>, turns: &Turns, took: Duration) {
-    if local.has_short_work.take() {
+async fn give_way(has_short_work: bool, turns: &Turns, took: Duration) {
+    if has_short_work {
         turns.last_short_work.set(Some(Instant::now()));
     }
     if turns.last_short_work.get().is_some_and(|at| at.elapsed() < LONG_READ_PAUSE_MAX) {
@@ -145,7 +145,7 @@ impl<S: ReplicatedState + 'static> Driver<S> {
             let took = if let Ok(Some((_, took))) = ended { took } else { Duration::ZERO };
             // The driver may have stopped.
             let _ = inputs.send(Input::LongRead(number, ended.map(|it| it.map(|it| it.0)))).await;
-            give_way(&local, &turns, took).await;
+            give_way(local.has_short_work.take(), &turns, took).await;
         });
     }
 
@@ -171,6 +171,20 @@ impl<S: ReplicatedState + 'static> Driver<S> {
 mod tests {
     use super::*;
     use tokio::task::{LocalSet, spawn_local};
+
+    #[tokio::test(start_paused = true)]
+    async fn long_reads_pause_only_while_there_are_short_requests() {
+        let (turns, short) = (Turns::default(), Duration::from_millis(1));
+        let pause = async |has_short_work, took| {
+            let begun = Instant::now();
+            give_way(has_short_work, &turns, took).await;
+            begun.elapsed()
+        };
+        assert_eq!(pause(false, short).await, Duration::ZERO);
+        assert_eq!(pause(true, short).await, long_read_pause_factor(cores()) * short);
+        assert_eq!(pause(false, 1_000 * short).await, LONG_READ_PAUSE_MAX);
+        assert_eq!(pause(false, short).await, Duration::ZERO);
+    }
 
     #[tokio::test]
     async fn a_read_passes_the_waiting_reads_of_other_clients_and_tables() {

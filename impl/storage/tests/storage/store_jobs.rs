@@ -34,6 +34,23 @@ fn misses_are_fetched_in_one_batch_and_only_once() {
 }
 
 #[test]
+fn a_long_value_is_taken_over_in_its_order_and_reaches_the_disk() {
+    for place in BACKENDS.map(Place::new) {
+        let long = [7; 100_000];
+        let store = place.open(64 << 20).unwrap();
+        let mut changes = [put(0, &long), put(0, b"short"), put(1, b"short"), put(1, &long)];
+        let mut view = store.view(0);
+        view.apply_taking(1, &mut changes).unwrap();
+        assert_eq!(changes[3], put(1, &[]));
+        assert!((100_000..110_000).contains(&store.stats().delta_bytes));
+        store.blocking(|| view.checkpoint()).unwrap();
+        drop((view, store));
+        let stored = contents(&place.open(64 << 20).unwrap().view(0)).unwrap();
+        assert!(stored.values().eq([&b"short"[..], &long]));
+    }
+}
+
+#[test]
 fn a_fetch_that_a_flush_overtakes_is_not_cached() {
     for place in BACKENDS.map(Place::new) {
         let store = cold(&place, 1, b"old", 1 << 20);
