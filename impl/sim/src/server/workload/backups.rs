@@ -230,7 +230,7 @@ impl Client {
     fn is_passing(&self, reply: &Reply) -> bool {
         let (exemption, applies) = match reply.error() {
             "ContinuousBackupsUnavailable" => (Exemption::ArchiveAway, self.has_archive_failed()),
-            "ProvisionedThroughputExceeded" | "Throttling" => {
+            "ProvisionedThroughputExceeded" | "Throttling" if !reply.is_unavailable() => {
                 (Exemption::Throttled, self.world.setup.admission.is_some())
             }
             _ => (Exemption::Unavailable, reply.is_unavailable()),
