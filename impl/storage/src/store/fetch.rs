@@ -31,8 +31,12 @@ const BATCH_RANGES_MAX: usize = 16;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// A scan fetches twice as much as it has read so far, within these limits.
-pub(super) const CHUNK_BYTES_MIN: usize = 64 << 10;
+pub(super) const CHUNK_BYTES_MIN: usize = 16 << 10;
 pub(super) const CHUNK_BYTES_MAX: usize = 2 << 20;
+
+/// The least that a job fetches for a scan, which starts over after each fetch. A blocking scan
+/// goes on instead, and reads less ahead, so that it gets close to a damaged block before it fails.
+pub(super) const JOB_CHUNK_BYTES_MIN: usize = 64 << 10;
 
 #[derive(Debug)]
 struct WantedKey {

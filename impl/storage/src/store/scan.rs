@@ -3,7 +3,7 @@
 
 use super::Store;
 use super::error::{Result, guarded};
-use super::fetch::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, WantedRange};
+use super::fetch::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, JOB_CHUNK_BYTES_MIN, WantedRange};
 use super::gaps::{GAP_KEYS_MIN, GAP_KEYS_PER_CALL};
 use super::layer::Layers;
 use super::layout::Space;
@@ -76,7 +76,8 @@ impl Store {
                     // Let the fetch extend past the next gap. Each put into a gap splits it, so a
                     // fetch that stopped at the gap might return only a single key.
                     let mut queues = self.0.queues.borrow_mut();
-                    let range = WantedRange { space, span, direction, bytes: wanted };
+                    let bytes = wanted.max(JOB_CHUNK_BYTES_MIN);
+                    let range = WantedRange { space, span, direction, bytes };
                     self.count_effort(0, queues.misses.want_range(range));
                     return Err(queues.pending());
                 }

@@ -36,7 +36,7 @@ fn misses_are_fetched_in_one_batch_and_only_once() {
 #[test]
 fn a_long_value_is_taken_over_in_its_order_and_reaches_the_disk() {
     for place in BACKENDS.map(Place::new) {
-        let long = [7; 100_000];
+        let long = vec![7; 100_000];
         let store = place.open(64 << 20).unwrap();
         let mut changes = [put(0, &long), put(0, b"short"), put(1, b"short"), put(1, &long)];
         let mut view = store.view(0);
@@ -46,7 +46,7 @@ fn a_long_value_is_taken_over_in_its_order_and_reaches_the_disk() {
         store.blocking(|| view.checkpoint()).unwrap();
         drop((view, store));
         let stored = contents(&place.open(64 << 20).unwrap().view(0)).unwrap();
-        assert!(stored.values().eq([&b"short"[..], &long]));
+        assert!(stored.values().eq([&b"short"[..], &long[..]]));
     }
 }
 
