@@ -76,7 +76,7 @@ pub enum RefusedBecause {
     #[error("no node that was asked holds a replica of the group")]
     NoReplica,
     /// The leader takes no writes until its store has caught up, or a long read got no turn in time.
-    #[error("the store is behind with its work; retry later")]
+    #[error("the node is behind with its work; retry later")]
     Behind,
     /// The command adds data, and the disk of this member of the group is full.
     #[error(

@@ -234,9 +234,9 @@ pub trait ReplicatedState:
 /// A read that would take too long for the replica's thread. A driver calls the methods in the
 /// order in which they stand here. Only `collect` runs on the replica's thread.
 pub trait LongRead<S: ?Sized>: Send {
-    /// Decodes the query. Returns the name of what it reads, so that the driver can share its
-    /// threads fairly among those names.
-    fn decode(&mut self) -> String;
+    /// Decodes the query. Returns the name of what it reads, and whether it is part of a scan of all
+    /// of that. The driver shares its threads fairly among the names, and between scans and others.
+    fn decode(&mut self) -> (String, bool);
 
     /// Copies the data that the read needs from the state, in a short and bounded time.
     ///

@@ -70,10 +70,16 @@ impl ApiError {
         Self { detail: Detail::Overload, ..Self::new(ErrorKind::ServiceUnavailable, message) }
     }
 
+    /// Returns whether the error was made by [`ApiError::overloaded`].
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        self.detail == Detail::Overload
+    }
+
     /// Returns the error as a client gets it. SDKs slow down after a throttling error.
     #[must_use]
     pub fn for_client(mut self) -> Self {
-        if self.detail == Detail::Overload {
+        if self.is_overloaded() {
             self.kind = ErrorKind::Throttling;
         }
         self

@@ -10,6 +10,7 @@ use ringleader_item::TableName;
 use ringleader_protocols::session_token::Position;
 use ringleader_replica::{LongRead, StateError};
 use ringleader_storage::engine::Engine;
+use ringleader_table::request::Read;
 use ringleader_table::wire::VersionedRead;
 use ringleader_table::{Collected, TableError, Tables};
 use ringleader_wire::Command;
@@ -78,10 +79,11 @@ impl LongQuery {
 }
 
 impl<E: Engine> LongRead<TableState<E>> for LongQuery {
-    fn decode(&mut self) -> String {
+    fn decode(&mut self) -> (String, bool) {
         self.decoded = codec::decode_read(self.query.as_bytes()).ok();
-        let page = self.decoded.as_ref().and_then(|(read, _)| read.read().page());
-        page.map_or_default(|(table, ..)| table.to_string())
+        let read = self.decoded.as_ref().map(|(read, _)| read.read());
+        let table = read.and_then(Read::page).map_or_default(|(table, ..)| table.to_string());
+        (table, matches!(read, Some(Read::Scan(_) | Read::Partition(_))))
     }
 
     fn collect(&mut self, state: &TableState<E>) -> Result<(), StateError> {

@@ -132,7 +132,7 @@ impl PackedItem {
     /// detected.
     pub fn size_of(bytes: &[u8]) -> Result<usize, PackedError> {
         let (mut reader, mut size) = (Reader::start(bytes)?, 0);
-        reader.entries(0, &mut |name, reader, depth| {
+        reader.entries(0, Reader::text_bytes, |name, reader, depth| {
             size += name.len() + reader.skip_value(depth)?;
             Ok(())
         })?;
@@ -234,7 +234,7 @@ impl PackedItem {
 
     fn visit(&self, each: &mut EachEntry<'_>) {
         Reader::start(&self.bytes)
-            .and_then(|mut reader| reader.entries(0, each))
+            .and_then(|mut reader| reader.entries(0, Reader::text, each))
             .expect("the bytes were checked when this was built");
     }
 }
@@ -478,10 +478,17 @@ impl<'a> Reader<'a> {
         number.map_or_else(|| self.fail(Flaw::Number), Ok)
     }
 
-    fn entries(&mut self, depth: usize, each: &mut EachEntry<'_>) -> Result<(), PackedError> {
-        let mut previous: Option<&str> = None;
+    /// Calls `each` for the entries of a map. `read_name` decides whether it gets a name as text, or
+    /// as bytes, which are faster to check.
+    fn entries<Name: Ord + Copy>(
+        &mut self,
+        depth: usize,
+        read_name: impl Fn(&mut Self) -> Result<Name, PackedError>,
+        mut each: impl FnMut(Name, &mut Self, usize) -> Result<(), PackedError>,
+    ) -> Result<(), PackedError> {
+        let mut previous = None;
         for _ in 0..self.count()? {
-            let name = self.text()?;
+            let name = read_name(self)?;
             if previous.is_some_and(|previous| previous >= name) {
                 return self.fail(Flaw::Order);
             }
@@ -540,7 +547,7 @@ impl<'a> Reader<'a> {
             TAG_M => {
                 let depth = self.deeper(depth)?;
                 let mut size = 3;
-                self.entries(depth, &mut |name, reader, depth| {
+                self.entries(depth, Self::text_bytes, |name, reader, depth| {
                     size += 1 + name.len() + reader.skip_value(depth)?;
                     Ok(())
                 })?;
@@ -551,7 +558,7 @@ impl<'a> Reader<'a> {
                 let count = self.count()?;
                 (0..count).try_fold(3, |size, _| Ok(size + 1 + self.skip_value(depth)?))
             }
-            TAG_SS => self.set_size(Self::text, |text| text.len()),
+            TAG_SS => self.set_size(Self::text_bytes, |text| text.len()),
             TAG_NS => self.set_size(Self::number, Number::size),
             TAG_BS => self.set_size(Self::slice, |bytes| bytes.len()),
             _ => self.fail(Flaw::Tag),
@@ -643,7 +650,7 @@ impl<'a> Reader<'a> {
             TAG_M => {
                 let depth = self.deeper(depth)?;
                 let mut map = BTreeMap::new();
-                self.entries(depth, &mut |name, reader, depth| {
+                self.entries(depth, Self::text, |name, reader, depth| {
                     map.insert(name.to_owned(), reader.value(depth)?);
                     Ok(())
                 })?;

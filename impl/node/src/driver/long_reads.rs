@@ -32,7 +32,8 @@ use tokio::time::{Instant, sleep, timeout};
 enum Queue {
     /// The reads of one client whose queries are not decoded yet.
     Undecoded(Client),
-    Client(Client, String),
+    /// One client's scans of a table if the flag is set, and otherwise its other reads of it.
+    Client(Client, String, bool),
     Table(String),
     Node,
 }
@@ -77,9 +78,9 @@ async fn admit<S: 'static>(
     mut read: Box<dyn LongRead<S>>,
 ) -> (Vec<OwnedSemaphorePermit>, Box<dyn LongRead<S>>) {
     let turn = turns.take([Queue::Undecoded(client)]).await;
-    let (table, read) = blocking(Work::Compute, move || (read.decode(), read)).await;
+    let ((table, is_scan), read) = blocking(Work::Compute, move || (read.decode(), read)).await;
     drop(turn);
-    let queues = [Queue::Client(client, table.clone()), Queue::Table(table), Queue::Node];
+    let queues = [Queue::Client(client, table.clone(), is_scan), Queue::Table(table), Queue::Node];
     (turns.take(queues).await, read)
 }
 
@@ -187,15 +188,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_read_passes_the_waiting_reads_of_other_clients_and_tables() {
+    async fn a_read_passes_the_waiting_reads_of_other_clients_tables_and_kinds() {
         let (turns, served) = (Rc::new(Turns::default()), Rc::new(RefCell::new(Vec::new())));
-        let flood = std::iter::repeat_n((1, "events"), 50);
-        let reads = flood.chain([(2, "events"), (1, "orders")]).map(|(client, table)| {
+        let flood = std::iter::repeat_n((1, "events", true), 50);
+        let others = [(2, "events", true), (1, "orders", true), (1, "events", false)];
+        let reads = flood.chain(others).map(|read @ (client, table, is_scan)| {
             let (turns, served) = (Rc::clone(&turns), Rc::clone(&served));
             spawn_local(async move {
-                let own = Queue::Client(Client::Local(client), table.to_owned());
+                let own = Queue::Client(Client::Local(client), table.to_owned(), is_scan);
                 let _turns = turns.take([own, Queue::Table(table.to_owned()), Queue::Node]).await;
-                served.borrow_mut().push((client, table));
+                served.borrow_mut().push(read);
                 yield_now().await;
             })
         });
@@ -205,7 +207,7 @@ mod tests {
             }
         };
         LocalSet::new().run_until(all).await;
-        let first = &served.borrow()[..2 * LONG_READS_PER_TABLE + 2];
-        assert!(first.contains(&(2, "events")) && first.contains(&(1, "orders")), "{first:?}");
+        let first = &served.borrow()[..2 * LONG_READS_PER_TABLE + 3];
+        assert!(others.iter().all(|it| first.contains(it)), "{first:?}");
     }
 }

@@ -219,10 +219,9 @@ impl<S: ReplicatedState> Host<S> {
         self.collect(now)?;
         self.beat(now)?;
         self.fire_timers(now)?;
-        let is_full = self.is_full();
         for _ in 0..self.ready.len() {
             let Some(group) = self.ready.pop_front() else { break };
-            self.take_turn(now, group, is_full, &mut more)?;
+            self.take_turn(now, group, &mut more)?;
             if !more() {
                 break;
             }
@@ -341,13 +340,19 @@ impl<S: ReplicatedState> Host<S> {
             // A state without a store (`States::Fixed`) applies entries immediately, so only the
             // log can slow it down, and the driver monitors the log.
             let lags = self.store.is_some() && replica.has_backlog();
-            let is_slow = self.is_full() || lags;
+            let is_slow = self.is_full_for(group) || lags;
             is_slow && replica.group().is_leader() && group != GroupId::CONTROL
         })
     }
 
     fn is_full(&self) -> bool {
         self.store.as_ref().is_some_and(Store::is_full)
+    }
+
+    /// Returns whether the store is full, and a group has had its share of it.
+    fn is_full_for(&self, group: GroupId) -> bool {
+        let Some(store) = self.store.as_ref().filter(|it| it.is_full()) else { return false };
+        self.replicas.get(&group).is_some_and(|it| store.is_full_for(it.stream))
     }
 
     /// Returns the replica of a group, and queues the group for a turn and for the collection of
@@ -389,9 +394,9 @@ impl<S: ReplicatedState> Host<S> {
         &mut self,
         now: Now,
         group: GroupId,
-        is_full: bool,
         more: &mut impl FnMut() -> bool,
     ) -> Result<(), StateError> {
+        let is_full = self.is_full_for(group);
         let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
         if !std::mem::replace(&mut hosted.is_touched, true) {
             self.touched.push(group);

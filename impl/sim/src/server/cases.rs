@@ -4,13 +4,16 @@
 use super::connection::{Connections, NO_ANSWER, Reply};
 use super::machine::{Ending, Role, Sequel};
 use super::plan::{FOUNDERS, Plan, Preset};
+use super::recovery_cases::{Case, put_request, run_with};
 use super::world::{World, sleep_ms};
 use super::{on_own_thread, operator, supervisor};
 use ringleader_api::{header, streams};
 use ringleader_node::system::Limit;
 use ringleader_protocols::host::GroupId;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Runs a script on three founders.
 pub(super) fn on_founders<F: Future<Output = ()> + 'static>(
@@ -614,4 +617,22 @@ fn the_root_deletes_no_table_through_a_node_that_has_missed_its_policy() {
         let deletion = client.native(2, "DeleteTable", br#"{"TableName":"orders"}"#);
         assert_eq!(tokio::join!(deletion, healing).0.unwrap().error(), "AccessDenied");
     });
+}
+
+#[test]
+fn overload_throttles_a_transaction_only_before_it_has_locked_its_items() {
+    let script = |mut case: Case| async move {
+        case.put("large", 0..24).await;
+        sleep_ms(3_000).await;
+        case.machines[0].overloaded_until.update(|it| it + Duration::from_hours(1));
+        let puts: Vec<_> = (0..12).map(|it| json!({ "Put": put_request("large", it) })).collect();
+        let mut answers = BTreeSet::new();
+        for _ in 0..60 {
+            let request = json!({ "TransactItems": puts });
+            let reply = call(&mut case.client, "TransactWriteItems", request).await;
+            answers.insert(reply.error().to_owned());
+        }
+        assert_eq!(answers, ["", "Throttling"].map(str::to_owned).into());
+    };
+    run_with(&[], script, |_| {});
 }

@@ -125,14 +125,16 @@ pub(super) struct Layers {
     layer_bytes: usize,
     /// An estimate of what the deletions in the delta will free.
     deleted_bytes: u64,
+    /// By how many bytes each view's entries have grown the delta.
+    pub(super) growth: BTreeMap<u64, usize>,
     pub(super) gaps: RefCell<Gaps>,
 }
 
 impl Layers {
     pub(super) fn new(layer_bytes: usize) -> Self {
         let (hasher, delta) = (RandomState::new(), Layer::default());
-        let (frozen, cache, deleted_bytes, gaps) = Default::default();
-        Self { hasher, delta, frozen, cache, layer_bytes, deleted_bytes, gaps }
+        let (frozen, cache, deleted_bytes, growth, gaps) = Default::default();
+        Self { hasher, delta, frozen, cache, layer_bytes, deleted_bytes, growth, gaps }
     }
 
     pub(super) fn deleted_bytes(&self) -> u64 {
@@ -292,6 +294,7 @@ impl Layers {
     pub(super) fn freeze(&mut self) -> Arc<Layer> {
         assert!(self.frozen.is_none(), "one flush at a time");
         self.deleted_bytes = 0;
+        self.growth.clear();
         Arc::clone(self.frozen.insert(Arc::new(std::mem::take(&mut self.delta))))
     }
 

@@ -334,6 +334,16 @@ impl Store {
         state.layers.delta_bytes() / 2 >= state.options.delta_bytes()
     }
 
+    /// Returns whether the store [is full](Store::is_full), and a view has had more than a small
+    /// share in that. The other views may go on, so that one busy view does not stop them all. Each
+    /// may write an eighth of an equal share, so together they add little memory.
+    #[must_use]
+    pub fn is_full_for(&self, view: u64) -> bool {
+        let State { layers, options, .. } = &*self.0.state.borrow();
+        let share = || options.delta_bytes() / 4 / layers.growth.len();
+        self.is_full() && layers.growth.get(&view).is_some_and(|grown| *grown >= share())
+    }
+
     /// Runs `work` in blocking mode, in which calls wait for the disk instead of returning a
     /// pending error. This is meant for startup, shutdown and tests.
     pub fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {

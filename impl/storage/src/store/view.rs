@@ -84,7 +84,11 @@ impl View {
             if index <= view.live.applied {
                 return Err(StoreError::Order { index, applied: view.live.applied });
             }
+            let before = state.layers.delta_bytes();
             write(&mut state.layers, &view.live.layout);
+            if let grown @ 1.. = state.layers.delta_bytes().saturating_sub(before) {
+                *state.layers.growth.entry(self.id).or_default() += grown;
+            }
             view.live.applied = index;
             state.schedule.working_set.end_waiting(self.id);
             state.catalog.view_changed(self.id, view);

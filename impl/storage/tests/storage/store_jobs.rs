@@ -112,6 +112,20 @@ fn a_page_finishes_in_few_fetches_however_small_the_budget() {
 }
 
 #[test]
+fn a_full_store_stops_only_the_views_that_have_had_their_share() {
+    let store = Place::new(Backend::BTree).open(1 << 20).unwrap();
+    let (mut busy, mut quiet) = (store.view(0), store.view(2));
+    busy.apply(1, &[put(0, &vec![0; 300_000])]).unwrap();
+    quiet.apply(1, &[put(0, b"short")]).unwrap();
+    assert!(store.is_full_for(0) && !store.is_full_for(2));
+    quiet.apply(2, &[put(1, &vec![0; 20_000])]).unwrap();
+    assert!(store.is_full_for(2));
+    store.run_jobs().unwrap();
+    busy.apply(2, &[put(1, &vec![0; 300_000])]).unwrap();
+    assert!(store.is_full_for(0) && !store.is_full_for(2));
+}
+
+#[test]
 fn memory_stays_within_the_budget() {
     const BUDGET: usize = 48 << 20;
     let place = Place::new(Backend::Lsm);

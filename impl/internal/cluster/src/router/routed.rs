@@ -8,6 +8,34 @@ use ringleader_item::{Get, IndexName, TableId, TableName};
 use ringleader_protocols::host::GroupId;
 use ringleader_protocols::keyspace::range::{KeyRange, Token};
 use ringleader_table::request::{Found, Operation, Read, TableAnswer};
+use ringleader_table::two_phase;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// For how long, and how often, the end of a transaction is sent again to an overloaded group.
+const OVERLOAD_WAIT_MAX: Duration = Duration::from_secs(20);
+const OVERLOAD_PAUSE: Duration = Duration::from_millis(10);
+
+/// Returns whether an operation ends a transaction that has locked items.
+fn releases_locks(operation: &Operation) -> bool {
+    use two_phase::Operation::{CommitAt, Decide, Finish};
+    matches!(operation, Operation::TwoPhase(Decide { .. } | CommitAt { .. } | Finish { .. }))
+}
+
+/// Repeats a write while its group is overloaded. It is too late to throttle a transaction that has
+/// locked items: giving up would leave them locked, and leave its client without an outcome.
+async fn outlasting_overload<T, F: Future<Output = Result<T, ApiError>>>(
+    write: impl Fn() -> F,
+) -> Result<T, ApiError> {
+    let begun = Instant::now();
+    loop {
+        match write().await {
+            Err(error) if error.is_overloaded() && begun.elapsed() < OVERLOAD_WAIT_MAX => {}
+            ended => return ended,
+        }
+        sleep(OVERLOAD_PAUSE).await;
+    }
+}
 
 impl routed::routing::Routing for Router {
     type Error = ApiError;
@@ -52,7 +80,10 @@ impl routed::routing::Routing for Router {
         group: GroupId,
         operation: Operation,
     ) -> Result<Option<TableAnswer>, ApiError> {
-        self.write_in(group, operation).await
+        if !releases_locks(&operation) {
+            return self.write_in(group, operation).await;
+        }
+        Box::pin(outlasting_overload(|| self.write_in(group, operation.clone()))).await
     }
 
     async fn write_at(
@@ -60,7 +91,11 @@ impl routed::routing::Routing for Router {
         (table, index, token): (&TableName, Option<&IndexName>, Token),
         operation: &Operation,
     ) -> Result<TableAnswer, ApiError> {
-        Router::write_at(self, &Target { table, index, key: Key::Token(token) }, operation).await
+        let target = Target { table, index, key: Key::Token(token) };
+        if !releases_locks(operation) {
+            return Router::write_at(self, &target, operation).await;
+        }
+        Box::pin(outlasting_overload(|| Router::write_at(self, &target, operation))).await
     }
 
     async fn read(&self, group: GroupId, read: &Read) -> Result<Option<Found>, ApiError> {

@@ -93,9 +93,12 @@ impl<E: Engine> Tables<E> {
             return Effect::Passes;
         }
         let mut state = self.evaluations.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let weight = before.map_or(0, PackedItem::weight);
-        state.cost += condition.map_or(0, |it| it.cost(weight));
-        state.cost += update.map_or(0, |(program, _)| program.cost(weight));
+        // Weighing takes a pass over the item, so stop once the entry is known to be long.
+        if state.cost <= self.inline_work {
+            let weight = before.map_or(0, PackedItem::weight);
+            state.cost += condition.map_or(0, |it| it.cost(weight));
+            state.cost += update.map_or(0, |(program, _)| program.cost(weight));
+        }
         if state.cost <= self.inline_work {
             return effect_of(semantics, before, (condition, update));
         }
