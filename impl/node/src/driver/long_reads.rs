@@ -111,13 +111,16 @@ async fn run<S: ReplicatedState + 'static>(
 
 /// Pauses after a long read, if the node has lately served short requests. Those then seldom find
 /// the protocol thread or the cores taken. The pause grows if the read had to wait for a core.
-async fn give_way(has_short_work: bool, turns: &Turns, took: Duration) {
+///
+/// It shrinks as the wait for a turn nears its limit, so that pauses never get a read refused.
+async fn give_way(has_short_work: bool, turns: &Turns, waited: Duration, took: Duration) {
     if has_short_work {
         turns.last_short_work.set(Some(Instant::now()));
     }
     if turns.last_short_work.get().is_some_and(|at| at.elapsed() < LONG_READ_PAUSE_MAX) {
         let factor = *turns.pause_factor.get_or_init(|| long_read_pause_factor(cores()));
-        sleep((factor * took).min(LONG_READ_PAUSE_MAX)).await;
+        let slack = (1.0 - 1.5 * waited.div_duration_f64(LONG_READ_WAIT_MAX)).max(0.0);
+        sleep((factor * took).min(LONG_READ_PAUSE_MAX.mul_f64(slack))).await;
     }
 }
 
@@ -138,15 +141,17 @@ impl<S: ReplicatedState + 'static> Driver<S> {
         let (local, turns) = (Rc::clone(&self.local), Rc::clone(&self.turns));
         let inputs = self.services.inputs.clone();
         self.services.spawner.spawn(async move {
+            let begun = Instant::now();
             let (_turn, ended) =
                 match timeout(LONG_READ_WAIT_MAX, admit(&turns, client, read)).await {
                     Ok((turn, read)) => (turn, run(&local, group, read).await.map(Some)),
                     Err(_) => (Vec::new(), Ok(None)),
                 };
             let took = if let Ok(Some((_, took))) = ended { took } else { Duration::ZERO };
+            let waited = begun.elapsed().saturating_sub(took);
             // The driver may have stopped.
             let _ = inputs.send(Input::LongRead(number, ended.map(|it| it.map(|it| it.0)))).await;
-            give_way(local.has_short_work.take(), &turns, took).await;
+            give_way(local.has_short_work.take(), &turns, waited, took).await;
         });
     }
 
@@ -176,15 +181,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn long_reads_pause_only_while_there_are_short_requests() {
         let (turns, short) = (Turns::default(), Duration::from_millis(1));
-        let pause = async |has_short_work, took| {
+        let pause = async |has_short_work, waited, took| {
             let begun = Instant::now();
-            give_way(has_short_work, &turns, took).await;
+            give_way(has_short_work, &turns, waited, took).await;
             begun.elapsed()
         };
-        assert_eq!(pause(false, short).await, Duration::ZERO);
-        assert_eq!(pause(true, short).await, long_read_pause_factor(cores()) * short);
-        assert_eq!(pause(false, 1_000 * short).await, LONG_READ_PAUSE_MAX);
-        assert_eq!(pause(false, short).await, Duration::ZERO);
+        let (none, long) = (Duration::ZERO, 1_000 * short);
+        assert_eq!(pause(false, none, short).await, none);
+        assert_eq!(pause(true, none, short).await, long_read_pause_factor(cores()) * short);
+        assert_eq!(pause(false, none, long).await, LONG_READ_PAUSE_MAX);
+        assert_eq!(pause(false, none, short).await, none);
+        assert_eq!(pause(true, LONG_READ_WAIT_MAX * 3 / 4, long).await, none);
     }
 
     #[tokio::test]
