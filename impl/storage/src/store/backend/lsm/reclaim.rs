@@ -211,7 +211,8 @@ impl Lsm {
         let taken = self.urgent_spare_bytes()
             + if files.is_compaction_postponed { files.level_0_bytes } else { 0 };
         let room = self.free_bytes()?.saturating_sub(taken).min(KEPT_BYTES_MAX);
-        let mut merge = Merge::new(&version.runs, &bounds, Direction::Ascending)?;
+        let runs = version.reopen_around(&self.tree, 0, table)?;
+        let mut merge = Merge::new(&runs, &bounds, Direction::Ascending)?;
         let (mut kept, mut kept_bytes, mut freed_bytes) = (Vec::new(), 0, 0);
         let mut meter = self.pacer.meter();
         loop {
@@ -240,5 +241,29 @@ impl Lsm {
             }
         }
         Ok((freed_bytes > (kept_bytes + freed_bytes) / (2 * share)).then_some(kept))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::Volume;
+    use crate::store::backend::Backend as _;
+    use crate::store::options::StoreOptions;
+
+    #[test]
+    fn reclaiming_leaves_no_blocks_in_the_cache() {
+        let (directory, options) = (tempfile::tempdir().unwrap(), StoreOptions::new(64 << 20, 1));
+        let lsm = Lsm::open(Volume::new(directory.path()), &options, &mut [].into_iter()).unwrap();
+        let keys: Vec<_> = (0..1_000_u32).map(u32::to_be_bytes).collect();
+        for _ in 0..2 {
+            lsm.write(&mut keys.iter().map(|key| (1, &key[..], Some(&[7; 1_000][..])))).unwrap();
+        }
+        let mut reclaim = Reclaim { begins: true, is_thorough: true, is_urgent: false };
+        while lsm.compact(&[], false, Some(reclaim)).unwrap() {
+            reclaim.begins = false;
+        }
+        assert!(lsm.version().shape.disk_bytes < 1_200_000);
+        assert_eq!(lsm.tree.tree_config().cache.size(), 0);
     }
 }

@@ -71,6 +71,7 @@ impl Survey {
         let samples = (SAMPLES_PER_TABLE * older_tables(version, run, table)).max(SAMPLES_MIN);
         let (entries, tombstones) = (table.metadata.item_count, table.tombstone_count());
         let strides = [entries - tombstones, tombstones].map(|it| it.div_ceil(samples).max(1));
+        let older = version.reopen_around(&lsm.tree, run + 1, table)?;
         let mut meter = lsm.pacer.meter();
         for entry in table.scan().map_err(|error| in_table(table, error))? {
             let entry = entry.map_err(|error| in_table(table, error))?;
@@ -79,7 +80,7 @@ impl Survey {
             if (is_tombstone || self.is_thorough)
                 && xxh3_64_with_seed(key, self.seed).is_multiple_of(stride)
             {
-                if let Some((hidden, holder)) = find(&version.runs[run + 1..], key)? {
+                if let Some((hidden, holder)) = find(&older, key)? {
                     let obsolete = self.obsolete.entry(holder.id()).or_default();
                     obsolete.hidden += stride * length_of(&hidden) as u64;
                     bytes += length_of(&hidden);

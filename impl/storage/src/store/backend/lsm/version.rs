@@ -1,16 +1,22 @@
 //! Reads one version of the tree. A `Version` holds references to its tables, which keeps their
 //! files from being deleted.
 
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
-use lsm_tree::{AbstractTree, AnyTree, Table};
+use lsm_tree::{AbstractTree, AnyTree, Cache, Table};
 
 use super::files::in_table;
-use super::merge::{Located, Merge, Run, length_of};
+use super::merge::{Located, Merge, Run, length_of, overlapping};
 use super::{LATEST, long};
 use crate::store::backend::{Checkpoint, SPACE_LENGTH, Shape, Visit, Visited, stored_key};
 use crate::store::error::Result;
 use crate::store::layout::Space;
 use crate::store::span::{Direction, Span};
+
+/// The size of the cache that one step of reclaiming has to itself.
+const OWN_CACHE_BYTES: u64 = 2 << 20;
 
 #[derive(Debug)]
 pub(super) struct Version {
@@ -48,6 +54,39 @@ impl Version {
             .iter()
             .enumerate()
             .flat_map(|(run, tables)| tables.iter().map(move |it| (run, it)))
+    }
+
+    /// Returns the tables that overlap `table`, from the run `first` on, opened again with a cache of
+    /// their own. Reclaiming reads through these, because it would slowly fill the tree's cache with
+    /// blocks that no client reads. This version must outlive them, as it keeps their files.
+    pub(super) fn reopen_around(
+        &self,
+        tree: &AnyTree,
+        first: usize,
+        table: &Table,
+    ) -> Result<Vec<Run>> {
+        let keys = &table.metadata.key_range;
+        let bounds = (Included(keys.min().clone()), Included(keys.max().clone()));
+        let cache = Arc::new(Cache::with_capacity_bytes(OWN_CACHE_BYTES));
+        let reopen = |it: &Table| {
+            let (path, cache) = (it.path.to_path_buf(), Arc::clone(&cache));
+            let files = tree.tree_config().descriptor_table.clone();
+            Table::recover(
+                path,
+                it.checksum(),
+                it.global_seqno(),
+                tree.id(),
+                cache,
+                files,
+                false,
+                false,
+            )
+            .map_err(|error| in_table(it, error))
+        };
+        self.runs[first..]
+            .iter()
+            .map(|run| overlapping(run, &bounds).iter().map(reopen).collect())
+            .collect()
     }
 
     pub(super) fn level(&self, level: u8) -> impl Iterator<Item = &Table> {
