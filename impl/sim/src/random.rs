@@ -15,7 +15,8 @@ impl Random {
     }
 
     /// Creates an independent generator for one part of a run. If that part draws more or fewer
-    /// numbers, the other parts still draw the same numbers.
+    /// numbers, the other parts still draw the same numbers. Each choice of a plan needs its own
+    /// `part`, or it would go together with another choice in every seed.
     #[must_use]
     pub fn fork(seed: u64, part: u64) -> Self {
         let state = mix(mix(seed).wrapping_add(part.wrapping_mul(0x9e37_79b9_7f4a_7c15)));

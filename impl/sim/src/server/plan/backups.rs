@@ -123,7 +123,7 @@ impl Plan {
     /// Adds a drill to most runs that have two tables. The drill restores both tables as after a
     /// disaster, while transactions write to both.
     fn add_drill(&mut self, end_ms: u64) {
-        let random = &mut Random::fork(self.setup.seed, 86);
+        let random = &mut Random::fork(self.setup.seed, 87);
         let is_small = self.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES);
         if self.setup.tables < 2 || !is_small && random.below(2) == 0 {
             return;
@@ -160,4 +160,25 @@ fn any_of_buckets(random: &mut Random, profile: Profile) -> Fault {
         all.retain(|it| !matches!(it, Fault::EmptyReplies | Fault::ShortListings));
     }
     random.pick(&all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two choices that draw from the same generator can exclude each other in every seed.
+    #[test]
+    fn backups_meet_the_faults_that_are_chosen_apart_from_them() {
+        let plans: Vec<_> = (0..2_000).map(|seed| Plan::of_seed(seed, 20, Preset::All)).collect();
+        for fault in [Fault::Freeze, Fault::CopiesAfterKill] {
+            let meets = |plan: &Plan| {
+                plan.setup.profile == Profile::Plain
+                    && plan.setup.second_profile.is_none()
+                    && plan.setup.backlog_bytes == Some(AMPLE_BACKLOG_BYTES)
+                    && plan.setup.has_drill
+                    && plan.faults.iter().any(|it| it.fault == fault)
+            };
+            assert!(plans.iter().any(meets), "no drill meets {fault:?}");
+        }
+    }
 }

@@ -348,7 +348,7 @@ pub(super) fn plan_resizing(
     others: &[PlannedFault],
     end_ms: u64,
 ) -> Vec<PlannedFault> {
-    let random = &mut Random::fork(setup.seed, 9);
+    let random = &mut Random::fork(setup.seed, 11);
     // With fewer than three copies, the manual promises nothing about a machine that loses its data or stays away.
     let needs_three = |it: &PlannedFault| {
         it.fault.may_lose_data() || matches!(it.fault, Fault::Absence | Fault::Lasting(_))

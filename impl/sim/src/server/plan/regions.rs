@@ -105,7 +105,7 @@ impl RegionFault {
 
 impl Plan {
     pub(super) fn of_regions(seed: u64, count: u32) -> Self {
-        let (random, end_ms) = (&mut Random::fork(seed, 50), u64::from(count) * GAP_MS);
+        let (random, end_ms) = (&mut Random::fork(seed, 55), u64::from(count) * GAP_MS);
         // A large table has so many items that a pass over it takes several parts.
         let is_large = random.below(10) == 0;
         let is_heavy = !is_large && random.below(16) == 0;
