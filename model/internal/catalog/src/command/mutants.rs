@@ -238,7 +238,7 @@ impl Mutants {
         let checked = run(build, models.iter().copied(), None)?;
         let reports = checked["models"].as_array().into_iter().flatten();
         let failed: Vec<_> = reports
-            .filter(|it| it["verdict"] != "holds")
+            .filter(|it| it["verdict"] != "holds" && it["verdict"] != "sampled")
             .map(|it| format!("model {} is {}", it["name"], it["verdict"]))
             .collect();
         ensure!(failed.is_empty(), "control: {} without a mutant", failed.join(" and "));
