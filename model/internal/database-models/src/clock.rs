@@ -39,7 +39,7 @@ pub(crate) fn specs() -> Vec<Spec> {
                     || state.has_started_wrong
             })
             .trigger("CLOCK-1", |_, state| state.shown != 0)
-            .always("CLOCK-2", |_, state| !state.expires_early())
+            .always("CLOCK-2", |_, state| !state.expires_ahead_of(0))
             .trigger("CLOCK-2", |_, state| state.clock.offset() > 0)
             .always("CLOCK-3", |_, state| {
                 // An outage and the correction of a step back look like gaps, which stay held.
@@ -52,7 +52,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             .always("CLOCK-4", |_, state| {
                 let may_date_early = state.wrong_ms >= SMALL_JUMP_MAX_MS || state.has_started_wrong;
                 (state.clock.offset() >= 0 || may_date_early)
-                    && (state.shown > 0 || !state.expires_early())
+                    && !state.expires_ahead_of(state.shown)
             })
             .trigger("CLOCK-4", |_, state| state.shown < state.clock.offset())
             // A wrong time may outlast its correction only if the cluster had accepted it.
@@ -97,11 +97,11 @@ enum Action {
 }
 
 impl State {
-    /// Returns whether the cluster would delete data that is due to expire one millisecond from
-    /// now.
-    fn expires_early(&self) -> bool {
+    /// Returns whether the cluster would delete data that, by a clock with this offset, is due to
+    /// expire one millisecond from now.
+    fn expires_ahead_of(&self, offset: i64) -> bool {
         let expiry_ms = self.clock.expiry_ms((self.now + self.clock.offset()).unsigned_abs());
-        may_discard(Ground::Expired { due_ms: self.now.unsigned_abs() + 1, expiry_ms })
+        may_discard(Ground::Expired { due_ms: (self.now + offset).unsigned_abs() + 1, expiry_ms })
     }
 }
 

@@ -18,7 +18,8 @@ use stateright::Model;
 use std::collections::BTreeSet;
 
 const NODES_MAX: usize = 3;
-const PARTITIONS_MAX: usize = 2;
+/// One partition is kept, a second is forgotten, and only a third could get the second's id.
+const PARTITIONS_MAX: usize = 3;
 const RECOVERIES_MAX: u64 = 2;
 
 pub(crate) fn spec() -> Spec {
