@@ -91,3 +91,18 @@ impl Graph {
 pub(crate) fn package<'a>(metadata: &'a Metadata, name: &str) -> Option<&'a Package> {
     metadata.workspace_packages().into_iter().find(|package| package.name.as_str() == name)
 }
+
+/// Publishing keeps a test's dependency if it has a version, and then needs that package to be published first.
+#[test]
+fn packages_can_be_published_in_some_order() {
+    let metadata = metadata();
+    let mut graph = Graph::default();
+    for package in metadata.workspace_packages() {
+        let kept = package.dependencies.iter().filter(|it| !it.req.comparators.is_empty());
+        graph.needs.insert(package.name.to_string(), kept.map(|it| it.name.clone()).collect());
+    }
+    for name in graph.needs.keys() {
+        let through = graph.reached_from(name).remove(name.as_str());
+        assert_eq!(through, None, "{name} needs itself; drop the version of a dev-dependency");
+    }
+}
