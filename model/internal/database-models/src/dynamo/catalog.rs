@@ -167,6 +167,12 @@ fn races() -> Vec<Entry> {
         pending_reads: 1,
         ..Scenario::new(2, setting((1, 1, 1), Siblings, false), &calls)
     };
+    let calls = [call(0, Put, 0).before(&[0, 1]), call(0, Get, 1)];
+    let wiped = Scenario {
+        script: vec![Cue::Wipe(1)],
+        timers: vec![(1, Transfer)],
+        ..Scenario::new(2, setting((2, 1, 2), Siblings, false), &calls)
+    };
     vec![
         carried.entry(
             "dynamo-crash-delete",
@@ -185,6 +191,10 @@ fn races() -> Vec<Entry> {
         pull.entry(
             "dynamo-pending-transfer",
             "whether a pending read is mistaken for a finished pull",
+        ),
+        wiped.entry(
+            "dynamo-wiped",
+            "whether a node that has lost its disk counts before it is refilled",
         ),
     ]
 }
