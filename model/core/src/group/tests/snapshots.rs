@@ -8,7 +8,7 @@ use crate::group::{
     Told, Trim, Write,
 };
 use crate::ids::{LogIndex, ReplicaId, RequestId, Term};
-use crate::machine::{Effect, Input};
+use crate::machine::{Effect, Effects, Input};
 use crate::quorum::ReplicaSet;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -130,6 +130,20 @@ fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
     let given_up = one.step(Input::Told(Told::Gone(ReplicaId(LEARNER))));
     assert_eq!(one.replica.log().start(), end(3, 2));
     assert_eq!(asks(&given_up), sends(mark(3, 2), 0));
+}
+
+/// Checks `LEARNER-2`: each learner keeps the log until the driver gives up on that very learner.
+#[test]
+fn giving_up_on_an_add_keeps_the_log_for_a_permanent_learner() {
+    let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
+    let permanent = ReplicaId(LEARNER + 1);
+    one.replica.set_lasting_learners(ReplicaSet::from_iter([permanent]), &mut Effects::new());
+    one.hears(permanent.0, appended(2, 2));
+    checkpoint(&mut one, 3);
+    one.step(Input::Told(Told::Gone(ReplicaId(LEARNER))));
+    assert_eq!(one.replica.log().start(), end(2, 1));
+    one.step(Input::Told(Told::Gone(permanent)));
+    assert_eq!(one.replica.log().start(), end(3, 2));
 }
 
 /// Checks `MEMBER-5`: an add can be canceled, and the entries kept for its learner are then

@@ -67,13 +67,13 @@ fn repeats_no_part(leader: &Replica, peer: ReplicaId) -> bool {
 }
 
 /// Checks `SNAPSHOT-7`: once the driver gives up on the learner, the leader trims its log up to the
-/// lowest checkpoint of any voter, or to what a permanent learner needs.
+/// lowest checkpoint of any voter, but not past what a permanent learner needs.
 fn trims_after_giving_up(leader: &Replica, own: LogIndex) -> bool {
     let Some(learner) = leader.learner() else { return true };
     let others = leader.members().storage_voters().without(leader.id());
     let floor = others.iter().map(|peer| leader.checkpoint_of(peer)).fold(own, LogIndex::min);
-    let needed = leader.lasting_learners().iter().filter_map(|it| leader.log_reserved_for(it));
-    let floor = needed.fold(floor, LogIndex::min);
+    let needed = || leader.lasting_learners().iter().filter_map(|it| leader.log_reserved_for(it));
     let (after, _) = step(leader, Input::Told(Told::Gone(learner)), learner);
-    after.log().start().index >= floor
+    let start = after.log().start().index;
+    start >= needed().fold(floor, LogIndex::min) && needed().all(|it| start <= it)
 }
