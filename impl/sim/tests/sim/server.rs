@@ -57,7 +57,7 @@ fn every_served_operation_is_in_the_workload() {
 
 #[test]
 fn regions_converge_and_their_run_repeats_exactly() {
-    let plan = Plan::of_seed(4, 20, Preset::Regions);
+    let plan = Plan::of_seed(5, 20, Preset::Regions);
     let report = run(&plan, None);
     assert_eq!(report.violation, None);
     assert_eq!(report.counts["check: equal regions"], 1);
